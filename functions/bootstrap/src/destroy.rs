@@ -28,7 +28,7 @@ const IN_FLIGHT: usize = 32;
 const SHOWN: usize = 20;
 
 pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
-    let state = Bucket::of_state(invocation).await?;
+    let state = Bucket::for_state(invocation).await?;
     if !state.exists().await? {
         return Ok(json!({ "message": "Nothing to destroy: there is no state bucket.", "done": true }));
     }
@@ -41,7 +41,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         None => MadeStorage::default(),
     };
     let name = if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
-    let responses = match name.as_deref().map(|name| Bucket::of_responses(invocation, name, region)) {
+    let responses = match name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
         Some(bucket) if bucket.is_own().await? => Some(bucket),
         _ => None,
     };

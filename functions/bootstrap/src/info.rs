@@ -21,7 +21,7 @@ const SHOWN: usize = 20;
 
 pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     let settings = &invocation.settings;
-    let state = Bucket::of_state(invocation).await?;
+    let state = Bucket::for_state(invocation).await?;
     let Some(described) = state.describe().await? else {
         return Err(Error::new(
             Code::BucketUnavailable,

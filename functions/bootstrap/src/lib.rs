@@ -96,7 +96,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         )
         .hint("leave out `assets`, or the names and settings"));
     }
-    let state = Bucket::of_state(invocation).await?;
+    let state = Bucket::for_state(invocation).await?;
     let has_state = state.exists().await?;
     let marker = if has_state { invocation.assets.read_marker(region).await? } else { None };
     let storage = choose_storage(marker.as_ref(), bucket, repository, account, region)?;
@@ -147,7 +147,7 @@ async fn make(
         repository.enable_blob_mounting().await?;
     }
     if let Some(name) = invocation.settings.responses_bucket(region) {
-        match Bucket::of_responses(invocation, &name, region).ensure(payload.force).await {
+        match Bucket::for_responses(invocation, &name, region).ensure(payload.force).await {
             // Whoever has taken the name must not keep the region from being used. Handlers respond to the runs bucket then.
             Err(error) if error.code() == Code::BucketUnavailable => {}
             ensured => drop(ensured?),
@@ -190,7 +190,7 @@ async fn preview_create(
             would.push(format!("create the repository {}", storage.repository));
         }
         if let Some(name) = invocation.settings.responses_bucket(region)
-            && Bucket::of_responses(invocation, &name, region).exists().await.is_ok_and(|exists| !exists)
+            && Bucket::for_responses(invocation, &name, region).exists().await.is_ok_and(|exists| !exists)
         {
             would.push(format!("create the bucket {name} for responses of custom resources"));
         }

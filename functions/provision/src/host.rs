@@ -32,6 +32,7 @@ use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
 use serde_json::{Map, Value};
 
+use crate::alarm_monitoring::Watch;
 use crate::context::{Context, rate};
 use crate::exports::Exports;
 use crate::macros::ConfirmedMacros;
@@ -42,7 +43,6 @@ use crate::providers::custom::CustomProvider;
 use crate::providers::service::ServiceProvider;
 use crate::providers::single_resource_stack::StackProvider;
 use crate::providers::temporary_stack::TemporaryStackProvider;
-use crate::watch::Watch;
 
 /// How many records of other stacks are held at once.
 const IN_MEMORY: usize = 128;

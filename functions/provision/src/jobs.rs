@@ -7,10 +7,10 @@ use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::alarm_monitoring::error_of_stack;
 use cdkd_core::run::steps::apply::is_raised;
 use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
-use cdkd_core::run::steps::watch::error_of_stack;
 use cdkd_core::run::{RunOperation, StackRef};
 use cdkd_core::{Error, Result, stack_plan};
 

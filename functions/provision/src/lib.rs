@@ -15,6 +15,7 @@
 //! again. The journal always says what has been done, so an invocation may die at any time.
 //! [`cdkd_core::lifecycle`] makes all decisions, and this function connects it to AWS.
 
+mod alarm_monitoring;
 mod context;
 mod diagnosis;
 mod early;
@@ -30,14 +31,13 @@ mod proxy;
 mod response;
 mod secrets;
 mod session;
-mod watch;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::{CaughtError, parse_payload, respond};
 use cdkd_core::lifecycle::{UndoScope, Worked};
 use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::alarm_monitoring::{Interrupted, Undone};
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::steps::watch::{Interrupted, Undone};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Error, Result};
 use serde::Deserialize;
@@ -100,7 +100,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     }
 
     let mut response = Response::from_work(worked, stack);
-    let is_rolled_back = |error: &Error| UnfinishedState::of_error(error) == UnfinishedState::RolledBack;
+    let is_rolled_back = |error: &Error| UnfinishedState::from_error(error) == UnfinishedState::RolledBack;
     // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be taken back.
     // Its commit reports the error.
     if let Some(error) = response.error.as_ref().map(CaughtError::explain).filter(is_rolled_back)

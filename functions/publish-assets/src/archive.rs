@@ -11,7 +11,8 @@ use futures::stream::{self, LocalBoxStream};
 
 use crate::Publishing;
 use crate::source::SourceFile;
-use crate::work::{broken, piecemeal};
+use crate::transcoder::broken;
+use crate::work::piecemeal;
 
 /// How many bytes are read at once while small pieces are needed.
 const WINDOW: u64 = 64 << 10;

@@ -31,7 +31,7 @@ use tokio::sync::Semaphore;
 use crate::archive::ArchiveReader;
 use crate::builds::Builds;
 use crate::source::SourceFile;
-use crate::work::broken;
+use crate::transcoder::broken;
 use crate::{Address, Publishing, Stop};
 
 /// How many images are published at once. Most of them wait for a build, or for one of the limits below.

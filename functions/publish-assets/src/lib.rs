@@ -16,6 +16,7 @@ mod plan;
 mod probe;
 mod sink;
 mod source;
+mod transcoder;
 mod work;
 
 use std::cell::{Cell, RefCell};

@@ -1,4 +1,4 @@
-//! This module decides how each file in `assets.json` is published.
+//! Decides how each file in `assets.json` is published.
 
 use cdkd_core::assembly::asset_manifest::Packaging;
 use cdkd_core::assembly::zip::{Method, check_method};
@@ -16,10 +16,11 @@ use crate::{Address, Publishing};
 pub(crate) struct Job<'a> {
     pub file: &'a File,
     pub body: Body<'a>,
+    /// What the published object has to be like. An existing object that fits is not written again.
     pub wanted: AssetToPublish,
     pub content_type: String,
     /// Its largest possible size in bytes.
-    pub most: u64,
+    pub max_size: u64,
 }
 
 /// What an object is made of.
@@ -33,15 +34,14 @@ pub(crate) enum Body<'a> {
 impl Publishing<'_> {
     /// Plans all files. Those that the assembly lacks, or that are too large, fail.
     pub(crate) fn plan<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
-        let jobs =
-            files.iter().filter_map(|file| match job(self.source, file, execution, FileTree::files_below) {
-                Ok(job) => Some(job),
-                Err(error) => {
-                    self.fail(address(file), error.detail("asset", file.name.as_str()));
-                    None
-                }
-            });
-        jobs.collect()
+        let mut jobs = Vec::new();
+        for file in files {
+            match job(self.source, file, execution, FileTree::files_below) {
+                Ok(job) => jobs.push(job),
+                Err(error) => self.fail(address(file), error.detail("asset", file.name.as_str())),
+            }
+        }
+        jobs
     }
 }
 
@@ -64,8 +64,9 @@ pub(crate) fn job<'a>(
         .hint("upload all of `cdk.out`, as `cdk synth` left it")
         .detail("path", file.path.as_str())
     };
+
     let mut wanted = AssetToPublish::default();
-    let (body, most) = match (source.tree.find(&file.path)?, file.packaging) {
+    let (body, max_size) = match (source.tree.find(&file.path)?, file.packaging) {
         (FileTreeEntry::Nothing, _) => return Err(fault("is not there")),
         (FileTreeEntry::Folder(_), Packaging::File) => {
             return Err(fault("is a folder, but is to be published as a file"));
@@ -73,47 +74,54 @@ pub(crate) fn job<'a>(
         (FileTreeEntry::File(_), Packaging::Zip) => {
             return Err(fault("is a file, but is to be published as a folder"));
         }
-        (FileTreeEntry::File(held), Packaging::File) => {
-            if let Some(entry) = &held.entry {
+        (FileTreeEntry::File(source_file), Packaging::File) => {
+            if let Some(entry) = &source_file.entry {
                 check_method(entry)?;
                 wanted.crc32 = Some(entry.crc);
             }
-            wanted.size = Some(held.size());
-            (Body::File(held), held.size())
+            wanted.size = Some(source_file.size());
+            (Body::File(source_file), source_file.size())
         }
         (FileTreeEntry::Folder(folder), Packaging::Zip) => {
             let files = files_of(&source.tree, &folder)?;
             let items: Vec<_> =
                 files.into_iter().map(|(name, file)| item(name, file)).collect::<Result<_>>()?;
+
+            // The size of an archive is known only if its files need not be compressed. Otherwise their `ETag`s identify it.
             wanted.size = archive::size(&items)?;
             if wanted.size.is_none() {
-                wanted.source = Some(archive::fingerprint(&items, |held| held.object.etag.as_str()));
+                wanted.source =
+                    Some(archive::fingerprint(&items, |source_file| source_file.object.etag.as_str()));
             }
-            let most = archive::most(&items)?;
-            (Body::Archive(items), most)
+            let max_size = archive::most(&items)?;
+            (Body::Archive(items), max_size)
         }
     };
+
+    // A key that is no hash of the content may have had another content, so each execution writes it once.
     if !is_content_addressed(&file.key) {
         wanted.source = Some(execution.to_owned());
     }
-    if most > MAX_OBJECT {
+
+    if max_size > MAX_OBJECT {
         return Err(Error::new(
             Code::AssetTooLarge,
-            format!("asset `{}` has up to {most} bytes; {MAX_OBJECT} can be published", file.name),
+            format!("asset `{}` has up to {max_size} bytes; {MAX_OBJECT} can be published", file.name),
         )
         .hint("publish files of that size apart from the app, and refer to them by bucket and key"));
     }
+
     let content_type = match file.packaging {
         Packaging::Zip => "application/zip".to_owned(),
         Packaging::File => mime_guess::from_path(&file.path).first_or_octet_stream().to_string(),
     };
-    Ok(Job { file, body, wanted, content_type, most })
+    Ok(Job { file, body, wanted, content_type, max_size })
 }
 
 /// Describes a file of an archive. Files from a zip are not compressed again. One that the zip tool has left
 /// uncompressed would not become smaller.
-fn item(name: String, held: &SourceFile) -> Result<Item<&SourceFile>> {
-    let (mode, content) = match &held.entry {
+fn item(name: String, source_file: &SourceFile) -> Result<Item<&SourceFile>> {
+    let (mode, content) = match &source_file.entry {
         Some(entry) => {
             check_method(entry)?;
             let deflated = entry.method == Method::Deflated;
@@ -122,7 +130,7 @@ fn item(name: String, held: &SourceFile) -> Result<Item<&SourceFile>> {
             let size = entry.size;
             (entry.mode, Content::Raw { deflated, crc32, compressed, size })
         }
-        None => (UNKNOWN_MODE, Content::Deflate { size: held.len }),
+        None => (UNKNOWN_MODE, Content::Deflate { size: source_file.len }),
     };
-    Ok(Item { name, mode, content, source: held })
+    Ok(Item { name, mode, content, source: source_file })
 }

@@ -1,22 +1,19 @@
-//! This module writes the missing objects: it copies them inside S3, creates several from one read, or
-//! streams them.
-
-use std::io::Write as _;
+//! Writes the missing objects in one of three ways. S3 copies a file that is an object already. Small objects are made in memory,
+//! several from one read of the uploaded zip. Large ones are streamed.
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::tasks::concurrently;
-use cdkd_core::assembly::zip::{Method, content_start, damaged, inflate, raw};
-use cdkd_core::assets::archive::{self, Writer};
+use cdkd_core::assembly::zip::{content_start, inflate, raw};
+use cdkd_core::assets::archive::Writer;
 use cdkd_core::assets::spans::{Span, WINDOW, spans};
-use cdkd_core::{Code, Error, Result};
-use flate2::write::{DeflateDecoder, DeflateEncoder};
-use flate2::{Compression, Crc};
+use cdkd_core::{Error, Result};
 use futures::stream::{self, StreamExt as _};
 use tokio::sync::Semaphore;
 
 use crate::plan::{Body, Job, address};
 use crate::sink::Sink;
 use crate::source::{AHEAD, SourceFile};
+use crate::transcoder::{Ended, Transcoder};
 use crate::{Publishing, Stop};
 
 /// How many copies are under way at once.
@@ -26,7 +23,7 @@ const MAX_COPY: u64 = 5 << 30;
 /// How many ranges of the zip, each with the files of several objects, are read at once.
 const GROUPS: usize = 2;
 /// How many objects from one of these ranges are written at once.
-const OF_A_GROUP: usize = 16;
+const WRITES_PER_GROUP: usize = 16;
 /// How many objects are streamed at once.
 const STREAMS: usize = 2;
 /// The most memory, in kilobytes, for all objects that are created in memory, and for what one stream reads
@@ -45,16 +42,20 @@ impl<'a> Publishing<'a> {
         let mut small = Vec::new();
         let mut large = Vec::new();
         for job in jobs {
-            match (object(&job.body), extent(&job.body)) {
-                (Some(held), _) if held.len <= MAX_COPY => copies.push((job, held)),
-                (_, Some(extent)) if extent.1 <= WINDOW && job.most <= WINDOW => small.push((extent, job)),
+            match (as_single_object(&job.body), extent(&job.body)) {
+                (Some(source), _) if source.len <= MAX_COPY => copies.push((job, source)),
+                (_, Some(extent)) if extent.1 <= WINDOW && job.max_size <= WINDOW => {
+                    small.push((extent, job));
+                }
                 _ => large.push(job),
             }
         }
-        let copies = copies.iter().map(|(job, held)| self.copy(job, held));
+
+        let copies = copies.iter().map(|(job, source)| self.copy(job, source));
         concurrently(COPIES, copies).await;
 
-        let zip_of = |job: &Job<'a>| sources(&job.body).next().map(|held| &held.object.key);
+        // Small objects whose files lie close together in one zip form a group, which takes one read.
+        let zip_of = |job: &Job<'a>| sources(&job.body).next().map(|source| &source.object.key);
         small.sort_by_key(|(extent, job)| (zip_of(job), *extent));
         let (extents, small): (Vec<_>, Vec<_>) = small.into_iter().unzip();
         let mut extents = extents.into_iter();
@@ -63,18 +64,19 @@ impl<'a> Publishing<'a> {
             let extents: Vec<_> = extents.by_ref().take(jobs.len()).collect();
             groups.extend(spans(&extents).into_iter().map(|span| (span, jobs)));
         }
+
         let memory = Semaphore::new(MEMORY as usize);
         let groups = groups.iter().map(|(span, jobs)| {
-            self.together(span, jobs.get(span.items.clone()).unwrap_or_default(), &memory)
+            self.write_group(span, jobs.get(span.items.clone()).unwrap_or_default(), &memory)
         });
         concurrently(GROUPS, groups).await;
 
-        let streams = large.iter().map(|job| self.alone(job));
+        let streams = large.iter().map(|job| self.write_streamed(job));
         concurrently(STREAMS, streams).await;
     }
 
     /// Counts an object that was written, and remembers its `ETag`.
-    async fn end(&self, job: &Job<'a>, outcome: Result<String, Refusal>) {
+    async fn note_outcome(&self, job: &Job<'a>, outcome: Result<String, Refusal>) {
         let file = job.file;
         match outcome {
             Ok(etag) => {
@@ -86,11 +88,12 @@ impl<'a> Publishing<'a> {
     }
 
     /// Lets S3 copy a file below a prefix, without reading it.
-    async fn copy(&self, job: &Job<'a>, held: &SourceFile) {
+    async fn copy(&self, job: &Job<'a>, source: &SourceFile) {
         if self.must_not_start(&job.file.name, &address(job.file)) {
             return;
         }
-        let object = &held.object;
+
+        let object = &source.object;
         let store = &self.invocation.aws.store;
         let copied = store.copy(
             &self.source.bucket,
@@ -100,48 +103,54 @@ impl<'a> Publishing<'a> {
             &job.file.key,
             &job.content_type,
         );
-        self.end(job, copied.await).await;
+        self.note_outcome(job, copied.await).await;
     }
 
     /// Writes several objects whose files are side by side in the zip.
-    async fn together(&self, span: &Span, jobs: &[Job<'a>], memory: &Semaphore) {
-        let Some((first, held)) = jobs.first().and_then(|job| Some((job, sources(&job.body).next()?))) else {
+    async fn write_group(&self, span: &Span, jobs: &[Job<'a>], memory: &Semaphore) {
+        let Some((first, source)) = jobs.first().and_then(|job| Some((job, sources(&job.body).next()?)))
+        else {
             return;
         };
+
         if self.is_out_of_time() {
             return self.note_out_of_time(&first.file.name);
         }
-        let bytes = match self.source.fetch(self.invocation, held, span.offset, span.len).await {
+        let bytes = match self.source.fetch(self.invocation, source, span.offset, span.len).await {
             Ok(bytes) => bytes,
             Err(error) => return jobs.iter().for_each(|job| self.fail(address(job.file), error.clone())),
         };
+
         let bytes = &bytes;
         let writes = jobs.iter().map(|job| async move {
             if self.must_not_start(&job.file.name, &address(job.file)) {
                 return;
             }
+
             // The semaphore is never closed.
-            let Ok(_kept) = memory.acquire_many(kilobytes(job.most)).await else { return };
-            match make(job, span, bytes) {
+            let Ok(_kept) = memory.acquire_many(kilobytes(job.max_size)).await else { return };
+
+            match build_in_memory(job, span, bytes) {
                 Ok(body) => {
                     let bucket = &job.file.bucket;
                     let key = &job.file.key;
                     let written = self.invocation.aws.store.write(bucket, key, &job.content_type, body);
-                    self.end(job, written.await).await;
+                    self.note_outcome(job, written.await).await;
                 }
                 Err(error) => self.fail(address(job.file), error.detail("asset", job.file.name.as_str())),
             }
         });
-        concurrently(OF_A_GROUP, writes).await;
+        concurrently(WRITES_PER_GROUP, writes).await;
     }
 
-    async fn alone(&self, job: &Job<'a>) {
+    async fn write_streamed(&self, job: &Job<'a>) {
         if self.must_not_start(&job.file.name, &address(job.file)) {
             return;
         }
+
         match self.stream(job).await {
-            Ok(etag) => self.end(job, Ok(etag)).await,
-            Err(Stop::Refused(refusal)) => self.end(job, Err(refusal)).await,
+            Ok(etag) => self.note_outcome(job, Ok(etag)).await,
+            Err(Stop::Refused(refusal)) => self.note_outcome(job, Err(refusal)).await,
             Err(Stop::OutOfTime) => self.note_out_of_time(&job.file.name),
         }
     }
@@ -150,7 +159,7 @@ impl<'a> Publishing<'a> {
     pub(crate) async fn stream(&self, job: &Job<'_>) -> Result<String, Stop> {
         let mut sink =
             Sink::new(&self.invocation.aws.store, &job.file.bucket, &job.file.key, &job.content_type);
-        match self.pour(job, &mut sink).await {
+        match self.write_body(job, &mut sink).await {
             Ok(()) => Ok(sink.finish().await?),
             Err(stop) => {
                 sink.give_up().await;
@@ -159,35 +168,43 @@ impl<'a> Publishing<'a> {
         }
     }
 
-    async fn pour(&self, job: &Job<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
+    /// Reads the files of an object in order, and writes them to the sink as they come. An archive gets a header and a trailer around
+    /// each file.
+    async fn write_body(&self, job: &Job<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
         let files: Vec<&SourceFile> = sources(&job.body).collect();
         let mut archive = Writer::default();
+
+        // Reads run ahead of the writes, as far as the memory allows.
         let ahead = Semaphore::new(MEMORY as usize);
-        let pulls = pulls(&files);
-        let reads = pulls.iter().map(|pull| {
+        let ranges_to_read = plan_reads(&files);
+        let reads = ranges_to_read.iter().map(|range| {
             let ahead = &ahead;
             async move {
                 // Reads get their memory in the order in which the stream needs their bytes.
-                let place = ahead.acquire_many(kilobytes(pull.len)).await;
-                let bytes = self.source.fetch(self.invocation, pull.of, pull.offset, pull.len).await?;
-                Ok::<_, Error>((pull, bytes, place))
+                let place = ahead.acquire_many(kilobytes(range.len)).await;
+                let bytes = self.source.fetch(self.invocation, range.file, range.offset, range.len).await?;
+                Ok::<_, Error>((range, bytes, place))
             }
         });
         let mut reads = stream::iter(reads).buffered(AHEAD);
+
         let mut open: Option<Transcoder> = None;
         let refused = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
-            let (pull, bytes, _place) = read?;
+            let (range, bytes, _place) = read?;
             if self.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
-            for n in pull.items.clone() {
-                let Some(held) = files.get(n).copied() else { continue };
-                let start = usize::try_from(held.offset.saturating_sub(pull.offset)).unwrap_or(usize::MAX);
-                let mut content = bytes.get(if pull.first { start } else { 0 }..).unwrap_or_default();
-                if pull.first {
-                    let mut coder = Transcoder::new(&job.body, held);
-                    if let Some(entry) = &held.entry {
+
+            for n in range.items.clone() {
+                let Some(source) = files.get(n).copied() else { continue };
+                let start = usize::try_from(source.offset.saturating_sub(range.offset)).unwrap_or(usize::MAX);
+                let mut content = bytes.get(if range.first { start } else { 0 }..).unwrap_or_default();
+
+                // A file begins. Its header in the uploaded zip is skipped, and the published archive gets a header of its own.
+                if range.first {
+                    let mut coder = Transcoder::new(&job.body, source);
+                    if let Some(entry) = &source.entry {
                         let start = usize::try_from(content_start(entry, content)?).unwrap_or(usize::MAX);
                         content = content.get(start..).unwrap_or_default();
                     }
@@ -200,17 +217,19 @@ impl<'a> Publishing<'a> {
                     }
                     open = Some(coder);
                 }
+
                 let Some(coder) = &mut open else { continue };
-                for step in coder.own(content).chunks(STEP) {
-                    coder.push(held, step)?;
+                for step in coder.take_own_bytes(content).chunks(STEP) {
+                    coder.push(source, step)?;
                     sink.write(&coder.out).await.map_err(refused)?;
                     coder.out.clear();
                     tokio::task::yield_now().await;
                 }
-                if pull.last
+
+                if range.last
                     && let Some(coder) = open.take()
                 {
-                    let (rest, ended) = coder.finish(held)?;
+                    let (rest, ended) = coder.finish(source)?;
                     sink.write(&rest).await.map_err(refused)?;
                     if let Some(Ended { entry, compressed, crc32 }) = ended {
                         sink.write(&archive.trailer(&entry, compressed, crc32)).await.map_err(refused)?;
@@ -218,6 +237,7 @@ impl<'a> Publishing<'a> {
                 }
             }
         }
+
         if matches!(job.body, Body::Archive(_)) {
             sink.write(&archive.finish()).await.map_err(refused)?;
         }
@@ -228,15 +248,15 @@ impl<'a> Publishing<'a> {
 /// Returns the files that a body is made of.
 fn sources<'b, 'a>(body: &'b Body<'a>) -> Box<dyn Iterator<Item = &'a SourceFile> + 'b> {
     match body {
-        Body::File(held) => Box::new(std::iter::once(*held)),
+        Body::File(source) => Box::new(std::iter::once(*source)),
         Body::Archive(items) => Box::new(items.iter().map(|item| item.source)),
     }
 }
 
 /// Returns the file if the asset is a plain copy of one object below a prefix.
-fn object<'a>(body: &Body<'a>) -> Option<&'a SourceFile> {
+fn as_single_object<'a>(body: &Body<'a>) -> Option<&'a SourceFile> {
     match body {
-        Body::File(held) if held.entry.is_none() => Some(held),
+        Body::File(source) if source.entry.is_none() => Some(source),
         _ => None,
     }
 }
@@ -247,30 +267,30 @@ fn extent(body: &Body<'_>) -> Option<(u64, u64)> {
     let mut start = u64::MAX;
     let mut end = 0;
     let first = sources(body).next()?;
-    for held in sources(body) {
-        if !held.is_beside(first) {
+    for source in sources(body) {
+        if !source.is_beside(first) {
             return None;
         }
-        start = start.min(held.offset);
-        end = end.max(held.offset + held.len);
+        start = start.min(source.offset);
+        end = end.max(source.offset + source.len);
     }
     Some((start, end.checked_sub(start)?))
 }
 
 /// Creates an object from a range of the zip that contains all its files.
-fn make(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> {
-    let from = |held: &SourceFile| {
-        let start = usize::try_from(held.offset.saturating_sub(span.offset)).unwrap_or(usize::MAX);
+fn build_in_memory(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> {
+    let from = |source: &SourceFile| {
+        let start = usize::try_from(source.offset.saturating_sub(span.offset)).unwrap_or(usize::MAX);
         bytes.get(start..).unwrap_or_default()
     };
     match &job.body {
-        Body::File(held) => match &held.entry {
-            Some(entry) => inflate(entry, from(held)),
-            None => Ok(from(held).to_vec()),
+        Body::File(source) => match &source.entry {
+            Some(entry) => inflate(entry, from(source)),
+            None => Ok(from(source).to_vec()),
         },
         Body::Archive(items) => {
             let mut archive = Writer::default();
-            let mut body = Vec::with_capacity(usize::try_from(job.most).unwrap_or(0));
+            let mut body = Vec::with_capacity(usize::try_from(job.max_size).unwrap_or(0));
             for item in items {
                 let (header, entry) = archive.header(&item.name, item.mode, item.content)?;
                 body.extend_from_slice(&header);
@@ -287,7 +307,7 @@ fn make(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> {
 
 /// One read of a stream.
 pub(crate) struct StreamRead<'a> {
-    of: &'a SourceFile,
+    file: &'a SourceFile,
     pub offset: u64,
     pub len: u64,
     /// The positions of the files that it contains: several whole files, or one of which it contains a piece.
@@ -299,157 +319,38 @@ pub(crate) struct StreamRead<'a> {
 }
 
 /// Returns the reads for these files, in their order.
-fn pulls<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
+fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
     // Files below a prefix, and those of different zips, are in separate objects.
-    if !files.iter().all(|held| files.first().is_some_and(|first| held.is_beside(first))) {
-        return files.iter().enumerate().flat_map(|(n, held)| piecemeal(n, held)).collect();
+    if !files.iter().all(|source| files.first().is_some_and(|first| source.is_beside(first))) {
+        return files.iter().enumerate().flat_map(|(n, source)| piecemeal(n, source)).collect();
     }
-    let ranges: Vec<(u64, u64)> = files.iter().map(|held| (held.offset, held.len)).collect();
-    let mut pulls = Vec::new();
+
+    let ranges: Vec<(u64, u64)> = files.iter().map(|source| (source.offset, source.len)).collect();
+    let mut ranges_to_read = Vec::new();
     for span in spans(&ranges) {
-        let Some(of) = files.get(span.items.start).copied() else { continue };
+        let Some(file) = files.get(span.items.start).copied() else { continue };
         if span.len > WINDOW {
-            pulls.extend(piecemeal(span.items.start, of));
+            ranges_to_read.extend(piecemeal(span.items.start, file));
         } else {
             let offset = span.offset;
             let len = span.len;
-            pulls.push(StreamRead { of, offset, len, items: span.items, first: true, last: true });
+            ranges_to_read.push(StreamRead { file, offset, len, items: span.items, first: true, last: true });
         }
     }
-    pulls
+    ranges_to_read
 }
 
 /// Returns the reads for one file.
-pub(crate) fn piecemeal(n: usize, of: &SourceFile) -> Vec<StreamRead<'_>> {
-    let end = of.offset + of.len;
-    let pieces = of.len.div_ceil(READ).max(1);
+pub(crate) fn piecemeal(n: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
+    let end = file.offset + file.len;
+    let pieces = file.len.div_ceil(READ).max(1);
     let piece = |number: u64| {
-        let offset = of.offset + number * READ;
+        let offset = file.offset + number * READ;
         let first = number == 0;
         let last = number + 1 == pieces;
-        StreamRead { of, offset, len: READ.min(end - offset), items: n..n + 1, first, last }
+        StreamRead { file, offset, len: READ.min(end - offset), items: n..n + 1, first, last }
     };
     (0..pieces).map(piece).collect()
-}
-
-/// A converter from the bytes of a file in the assembly to those in the published object.
-struct Transcoder {
-    mode: Mode,
-    /// How many bytes of the source are still to come.
-    left: u64,
-    /// The checksum of the file.
-    crc: Crc,
-    size: u64,
-    /// How many bytes have been written.
-    compressed: u64,
-    /// The bytes that are ready to be written.
-    out: Vec<u8>,
-    /// The entry of the file, if it is part of an archive.
-    entry: Option<archive::OpenFile>,
-}
-
-enum Mode {
-    /// The bytes stay as they are in the source.
-    Copy,
-    Inflate(DeflateDecoder<Vec<u8>>),
-    Deflate(DeflateEncoder<Vec<u8>>),
-}
-
-/// What the archive has to know about a file after its last byte.
-struct Ended {
-    entry: archive::OpenFile,
-    compressed: u64,
-    crc32: u32,
-}
-
-impl Transcoder {
-    fn new(body: &Body<'_>, held: &SourceFile) -> Self {
-        let mode = match (body, &held.entry) {
-            (Body::File(_), Some(entry)) if entry.method == Method::Deflated => {
-                Mode::Inflate(DeflateDecoder::new(Vec::new()))
-            }
-            (Body::Archive(_), None) => {
-                Mode::Deflate(DeflateEncoder::new(Vec::new(), Compression::default()))
-            }
-            _ => Mode::Copy,
-        };
-        let left = held.entry.as_ref().map_or(held.len, |entry| entry.compressed_size);
-        Self { mode, left, crc: Crc::new(), size: 0, compressed: 0, out: Vec::new(), entry: None }
-    }
-
-    /// Returns those of the bytes that belong to the file.
-    fn own<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
-        let own = usize::try_from(self.left).map_or(bytes, |left| bytes.get(..left).unwrap_or(bytes));
-        self.left -= own.len() as u64;
-        own
-    }
-
-    fn push(&mut self, held: &SourceFile, bytes: &[u8]) -> Result<()> {
-        match &mut self.mode {
-            Mode::Copy => {
-                self.out.extend_from_slice(bytes);
-                // If compressed bytes are copied into an archive, this is not the checksum of the file, and
-                // it is not used.
-                self.crc.update(bytes);
-                self.size += bytes.len() as u64;
-            }
-            Mode::Inflate(decoder) => {
-                decoder.write_all(bytes).map_err(|_| broken(held, "does not inflate"))?;
-                self.out.append(decoder.get_mut());
-                self.crc.update(&self.out);
-                self.size += self.out.len() as u64;
-                if self.size > held.size() {
-                    return Err(broken(held, "inflates to more than it states"));
-                }
-            }
-            Mode::Deflate(encoder) => {
-                self.crc.update(bytes);
-                self.size += bytes.len() as u64;
-                // Writing to memory does not fail.
-                encoder.write_all(bytes).map_err(|_| broken(held, "cannot be compressed"))?;
-                self.out.append(encoder.get_mut());
-            }
-        }
-        self.compressed += self.out.len() as u64;
-        Ok(())
-    }
-
-    /// Returns the last bytes. For a file in an archive, also returns the entry with its compressed size and
-    /// CRC-32.
-    fn finish(mut self, held: &SourceFile) -> Result<(Vec<u8>, Option<Ended>)> {
-        let raw_copy = self.entry.is_some() && matches!(self.mode, Mode::Copy);
-        let rest = match self.mode {
-            Mode::Copy => Vec::new(),
-            Mode::Inflate(decoder) => decoder.finish().map_err(|_| broken(held, "does not inflate"))?,
-            Mode::Deflate(encoder) => encoder.finish().map_err(|_| broken(held, "cannot be compressed"))?,
-        };
-        self.compressed += rest.len() as u64;
-        if held.entry.is_some() && self.entry.is_none() {
-            self.crc.update(&rest);
-            self.size += rest.len() as u64;
-        }
-        let crc32 = self.crc.sum();
-        let fits = raw_copy || self.size == held.size();
-        if self.left > 0 || !fits {
-            return Err(broken(held, "is cut off"));
-        }
-        if let Some(entry) = held.entry.as_ref()
-            && !raw_copy
-            && entry.crc != crc32
-        {
-            return Err(broken(held, "does not match its checksum"));
-        }
-        let compressed = self.compressed;
-        Ok((rest, self.entry.map(|entry| Ended { entry, compressed, crc32 })))
-    }
-}
-
-pub(crate) fn broken(held: &SourceFile, why: &str) -> Error {
-    match &held.entry {
-        Some(entry) => damaged(entry, why),
-        None => Error::new(Code::InvalidAssembly, format!("`{}` in the assembly {why}", held.object.key))
-            .hint("upload the assembly again"),
-    }
 }
 
 /// Converts bytes to the kilobytes that a semaphore counts, but never to more than it has.

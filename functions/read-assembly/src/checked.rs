@@ -119,8 +119,8 @@ async fn task(
     Ok(DeployTask {
         // The rollback of a deploy deletes what it has created. An adoption has created nothing.
         options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
-        guards: Guards { triggers, ..Guards::of_input(input) },
-        requests: ResourceRequests::of(input),
+        guards: Guards { triggers, ..Guards::from_input(input) },
+        requests: ResourceRequests::from_input(input),
         kind: match input.source {
             // New parameters make a new revision, so such a run counts as a deploy that a rollback can undo.
             AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,

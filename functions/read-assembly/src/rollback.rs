@@ -21,7 +21,7 @@ use cdkd_core::run::rollback::selection::{RollbackScope, cannot_go_back, check_n
 use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::rollback::{PREVIOUS, Returning, notice_of_lookups};
 use cdkd_core::run::selection::{Member, Members, Records, RollbackStacks};
-use cdkd_core::run::steps::watch::RollbackReport;
+use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
 use cdkd_core::stack_plan::restoration::Restoration;
 use cdkd_core::state::Record;
 use cdkd_core::timestamp::Timestamp;
@@ -78,7 +78,7 @@ pub(crate) async fn read_stacks(
     // The histories of the stacks say which of them have changed since.
     let (mut stacks, warnings) = Box::pin(select(invocation, &scope)).await?;
     scope.check_app(&stacks)?;
-    let names = stacks.keys().map(|key| key.stack.to_string()).collect();
+    let stack_names = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
 
@@ -103,7 +103,7 @@ pub(crate) async fn read_stacks(
 
     // These are exactly the stacks to deploy, so the patterns of the input must not be applied again.
     input.stacks.clear();
-    Ok((descriptions, members, Rollback { point, names, stacks: rollback }))
+    Ok((descriptions, members, Rollback { point, names: stack_names, stacks: rollback }))
 }
 
 /// Returns what a rollback says about itself as a whole. `undone_runs` has a line for each run that it undoes.

@@ -27,53 +27,77 @@ const RECORDS_AT_ONCE: usize = 1000;
 /// request. `references` is the number of records that `references.json` knows.
 pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
     if event.get("Records").is_some() || event.get("detail").is_some() {
-        return follow(&event, &invocation).await;
+        return handle_events(&event, &invocation).await;
     }
+
     let warnings = check_fields(&event, &forms::REBUILD_INDEX)?;
     let region = event["region"].as_str().map(str::parse::<Region>).transpose()?;
     if region.is_none() && event["all"] != true {
         return Err(Error::new(Code::InvalidInput, "the payload of rebuild-index names nothing to rebuild")
             .hint("give `{\"region\": \"eu-west-1\"}` or `{\"all\": true}`"));
     }
+
     Ok(with_warnings(rebuild(region.as_ref(), &invocation).await?, &warnings))
 }
 
 /// Updates the documents for the records that the events name. Returns the messages whose record or index
 /// could not be read, so that the queue delivers them again.
-async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
+async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> {
     let named = events::records(event, &invocation.settings.prefix);
-    let mut failed: BTreeSet<String> = BTreeSet::new();
-    let mut first = None;
+    let mut failed_messages: BTreeSet<String> = BTreeSet::new();
+    let mut first_error = None;
+
     let mut by_region: BTreeMap<Region, Vec<RecordKey>> = BTreeMap::new();
     for key in named.keys() {
         by_region.entry(key.region.clone()).or_default().push(key.clone());
     }
+
     for (region, keys) in by_region {
-        let (read, indexed) = update_index(&region, &keys, invocation).await;
-        // The other document is updated even if the index cannot be written.
-        let gone = gone(&keys, &read);
-        let references =
-            invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await;
-        // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the
-        // export, the entry has to come from the other record.
-        let changed = match indexed.and_then(|indexed| Ok(references?.unindexed(&region, &indexed))) {
-            Ok(lacking) if !lacking.is_empty() => complete_index(&region, &lacking, invocation).await,
-            other => other.map(drop),
-        };
-        let unread: BTreeMap<RecordKey, Error> =
+        let (read, updated) = update_region(&region, &keys, invocation).await;
+        let unreadable: BTreeMap<RecordKey, Error> =
             read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
-        let again: Vec<&RecordKey> =
-            if changed.is_err() { keys.iter().collect() } else { unread.keys().collect() };
-        failed.extend(again.into_iter().filter_map(|key| named.get(key)).flatten().cloned());
-        first = first.or(unread.into_values().next()).or(changed.err());
+
+        // If a document could not be written, all messages of the region have to come again.
+        for key in &keys {
+            if updated.is_err() || unreadable.contains_key(key) {
+                failed_messages.extend(named.get(key).into_iter().flatten().cloned());
+            }
+        }
+        first_error = first_error.or(unreadable.into_values().next()).or(updated.err());
     }
+
     let mut response = SqsBatchResponse::default();
-    response.set_failures(failed.into_iter().filter(|id| !id.is_empty()));
-    match first {
+    response.set_failures(failed_messages.into_iter().filter(|id| !id.is_empty()));
+    match first_error {
         // An event that came without the queue has no message to report, so the invocation fails.
         Some(error) if response.batch_item_failures.is_empty() => Err(error),
         _ => Ok(json!(response)),
     }
+}
+
+/// Updates both documents of a region for some of its records. Returns those records, and whether the documents were written.
+async fn update_region(
+    region: &Region,
+    keys: &[RecordKey],
+    invocation: &Invocation,
+) -> (Vec<Read>, Result<()>) {
+    let (read, indexed) = update_index(region, keys, invocation).await;
+
+    // The other document is updated even if the index cannot be written.
+    let deleted = gone(keys, &read);
+    let references =
+        invocation.estate.change_references(region, &read, DeletedRecords::These(&deleted)).await;
+    let lacking = match (indexed, references) {
+        (Ok(indexed), Ok(references)) => references.unindexed(region, &indexed),
+        (Err(error), _) | (_, Err(error)) => return (read, Err(error)),
+    };
+
+    // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the export, the
+    // entry has to come from the other record.
+    if lacking.is_empty() {
+        return (read, Ok(()));
+    }
+    (read, complete_index(region, &lacking, invocation).await)
 }
 
 /// Reads records, and updates their entries in the index. Returns the records and the names that the index then has.
@@ -94,6 +118,7 @@ async fn update_index(
             Ok(())
         })
         .await;
+
     let read = match read {
         Some(read) => read,
         None => invocation.estate.read_extracts(keys.to_vec()).await,
@@ -136,6 +161,7 @@ async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation
 async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocation) -> Vec<Read> {
     let read = invocation.estate.read_extracts(keys.to_vec()).await;
     let gone = gone(keys, &read);
+
     // Nobody knows what an unreadable record exports, so its entries stay as they are.
     let readable = read.iter().filter_map(|(key, _, record)| Some((key, Some(record.as_ref().ok()?))));
     let stacks: Vec<_> = readable.chain(gone.iter().map(|key| (key, None))).collect();
@@ -155,6 +181,7 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
         Some(region) => BTreeSet::from([region.clone()]),
         None => invocation.estate.list().await?.regions().into_iter().cloned().collect(),
     };
+
     let mut rebuilt = Vec::new();
     for region in regions {
         let mut exports = 0;
@@ -165,17 +192,20 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
                 let listed = invocation.estate.list().await?.of_region(&region);
                 let keys = listed.into_iter().map(|(key, _)| key).collect();
                 read = invocation.estate.read_extracts(keys).await;
-                let records = read.iter().map(|(key, _, record)| match record {
-                    Ok(record) => Ok((key, record, None)),
-                    // Without this record the index would lack its exports. A run that imports one of them
-                    // would then scan all records, and fail at this one.
-                    Err(error) => Err(error.clone()),
-                });
-                *index = Index::rebuild(&region, records.collect::<Result<Vec<_>>>()?);
+
+                // Without an unreadable record, the index would lack its exports. A run that imports one of them would then scan all records,
+                // and fail at this one.
+                let mut records = Vec::new();
+                for (key, _, record) in &read {
+                    records.push((key, record.as_ref().map_err(Clone::clone)?, None));
+                }
+
+                *index = Index::rebuild(&region, records);
                 exports = index.names().count();
                 Ok(())
             })
             .await?;
+
         let references =
             invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?.len();
         rebuilt.push(json!({

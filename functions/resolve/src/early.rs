@@ -65,7 +65,7 @@ async fn plan_creates(
     let mut deployment =
         Box::pin(turn::plan(invocation, run, stack, config, &of_stack, &pending, &dropped)).await?;
     of_stack.enforce(&mut deployment)?;
-    let entry = StoredEntry::of(config, &deployment.stack, deployment.planned.plan())?;
+    let entry = StoredEntry::for_turn(config, &deployment.stack, deployment.planned.plan())?;
     start.narrow(&mut deployment);
     let planned = deployment.planned.before_turn(of_stack);
 

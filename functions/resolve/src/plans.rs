@@ -101,7 +101,7 @@ pub(crate) async fn destroy<'c>(invocation: &Invocation, config: &'c RunConfig) 
         || settings.rules.concern(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();
     let found = each(&keys, |key| find(invocation, key, has_names)).await;
-    RunPlan::of_destroy(config, &settings.rules, &settings.account, Error::collect(found)?)
+    RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(found)?)
 }
 
 async fn find(invocation: &Invocation, key: &RecordKey, has_names: bool) -> Result<FoundStack> {

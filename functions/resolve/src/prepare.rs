@@ -7,7 +7,7 @@ use cdkd_aws::store::protocol::drive;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
+use cdkd_core::protocol::handshake::{ExportLoss, Handshake, HandshakeResult};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::revision::history::Before;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
@@ -72,23 +72,29 @@ pub(crate) async fn deploy(
     let view = View::ahead_of_run(invocation, run, config.deploy()?);
     let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &plan, stacks)).await;
+
     // The time is taken before the verdict reads the alarms, so that no alarm falls between that check and
     // the watch.
     let watched_since = plan.watches_alarms().then(settings::now);
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
-    let summary = DeploySummary::of(&plan)?;
+
+    let summary = DeploySummary::from_plan(&plan)?;
     Box::pin(add_moves_to_histories(invocation, &plan)).await?;
+
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
     }
+
     // A stack without its assets is going to fail, so that early creates would only have to be undone.
     if may_start_early && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME)) {
         early::choose(&plan, &mut prepared)?;
     }
     let early =
         prepared.iter().filter(|(_, stack)| stack.early.is_some()).map(|(id, _)| id.clone()).collect();
+
+    // Later steps read the exports of CloudFormation from the documents of the run.
     let known = view.keep_foreign_exports(run.clone()).await?;
     let staged = plan.stacks.iter().filter(|stack| stack.record().is_staged());
     let prepared = Prepared {
@@ -99,6 +105,7 @@ pub(crate) async fn deploy(
         locks: invocation.runs.documents(run).known_locks(),
         ..Prepared::new(&run.execution, &plan.dropped, prepared)
     };
+
     let documents = invocation.runs.documents(&known);
     let listed = async {
         if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&unchanged).await }
@@ -107,6 +114,7 @@ pub(crate) async fn deploy(
     let (mut run, listed, ()) = futures::try_join!(documents.write(&prepared), listed, logged)?;
     // Each of the two writes has added only its own digest to the run.
     run.documents.extend(listed.documents);
+
     Ok(PrepareResponse {
         run,
         early,
@@ -123,11 +131,12 @@ async fn add_moves_to_histories(invocation: &Invocation, plan: &RunPlan<'_>) -> 
     let mut entries = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
         if plan.moves.involve(stack.key()) {
-            let entry = StoredEntry::of(plan.config, stack, planned.plan())?;
+            let entry = StoredEntry::for_turn(plan.config, stack, planned.plan())?;
             let entry = entry.filter(|(key, _)| matches!(key.before, Before::Revision(_)));
             entries.extend(entry.map(|(key, entry)| (stack.key(), key, entry)));
         }
     }
+
     let written =
         each(&entries, |(stack, key, entry)| invocation.state.revisions(stack).write_entry(key, entry));
     Error::collect(written.await).map(drop)
@@ -145,17 +154,22 @@ pub(crate) async fn find_unchanged(
         let report = StackReport { warnings: Vec::from_iter(warning.clone()), ..StackReport::default() };
         unchanged.stacks.push((StackSummary::new(key, Outcome::Unchanged), report));
     }
+
     // The plans were made from records that have the moves only in memory.
     if !plan.moves.decided.is_empty() {
         return unchanged;
     }
+
     let stacks: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
+
+    // A stack is certain to be unchanged only if no stack before it may give it another value.
     let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for (Deployment { stack, planned }, given) in plan.deployments().zip(stacks) {
         let idle = invocation
             .lookups
             .evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned))
             .await;
+
         // A stack whose assets could not be published needs its turn, because that reports the error.
         let idle =
             if given.documents.contains_key(UnpublishedAssets::NAME) { None } else { idle.ok().flatten() };
@@ -163,6 +177,7 @@ pub(crate) async fn find_unchanged(
             unchanged.stacks.extend(idle);
         }
     }
+
     for (summary, report) in &mut unchanged.stacks {
         report.warnings.extend(plan.moves.notes(&summary.key()));
     }
@@ -191,21 +206,24 @@ pub(crate) async fn destroy(
             Error::collect(each(&entered, |(session, stack)| Participant::open(session, stack, None)).await)?;
         let mut parts: Vec<_> =
             participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
+
         // CloudFormation has imported these stacks, so their importers must not stop the run.
         if task.hand_over {
             for part in &mut parts {
                 part.takes = ExportLoss::Nothing;
             }
         }
+
         let handshake = Handshake::new(parts, keys.iter().cloned(), DroppedExports::new());
         drive(&HandshakeEffects::new(invocation, participants), handshake).await
     });
-    let of = results
-        .await?
-        .into_iter()
-        .map(|result| PreparedStack { warnings: result.warnings, ..PreparedStack::default() });
-    let prepared =
-        Prepared::new(&run.execution, &DroppedExports::new(), keys.iter().map(id).zip(of).collect());
+
+    let mut prepared_stacks = BTreeMap::new();
+    for (key, HandshakeResult { warnings, .. }) in keys.iter().zip(results.await?) {
+        prepared_stacks.insert(id(key), PreparedStack { warnings, ..PreparedStack::default() });
+    }
+    let prepared = Prepared::new(&run.execution, &DroppedExports::new(), prepared_stacks);
+
     let documents = invocation.runs.documents(run);
     let count = Some(moves.len()).filter(|count| *count > 0);
     let run = documents.write(&Prepared { locks: documents.known_locks(), moves, ..prepared }).await?;

@@ -12,8 +12,8 @@ use cdkd_core::references::scan::Scan;
 use cdkd_core::run::plan::{
     DoomedResource, ExternalState, Paths, Prediction, RunPlan, Timing, Verdict, judge,
 };
+use cdkd_core::run::steps::alarm_monitoring::AlarmProblem;
 use cdkd_core::run::steps::rules::review_request;
-use cdkd_core::run::steps::watch::AlarmProblem;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Error, Kind, Result};

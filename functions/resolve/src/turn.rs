@@ -52,8 +52,8 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     if prepared.is_some() {
         prepared_stack.enforce(&mut deployment)?;
     } else {
-        let plan = RunPlan::of_one(&config, deployment);
-        summary = DeploySummary::of(&plan)?;
+        let plan = RunPlan::for_single_stack(&config, deployment);
+        summary = DeploySummary::from_plan(&plan)?;
         (deployment, prepared_stack) = Box::pin(judge_alone(invocation, plan)).await?;
     }
 
@@ -77,7 +77,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     }
 
     // The entry has to be there before the first change, so that a rollback finds a run that was stopped.
-    let entry = StoredEntry::of(&config, &unplanned, planned.plan())?;
+    let entry = StoredEntry::for_turn(&config, &unplanned, planned.plan())?;
     let write_entry = async {
         let Some((key, entry)) = &entry else { return Ok(()) };
         invocation.state.revisions(unplanned.key()).write_entry(key, entry).await
@@ -139,7 +139,7 @@ pub(crate) async fn plan(
         stack.plan_as_new();
     }
 
-    let view = View::of_run(invocation, run, config.deploy()?);
+    let view = View::for_run(invocation, run, config.deploy()?);
     let imported = view.import(stack.key(), &stack.reads(), staged, dropped).await?;
     let planned = read::plan(invocation, &stack, &imported).await?;
     Ok(Deployment { stack, planned })

@@ -47,7 +47,7 @@ use serde_json::{Value, json};
 use crate::ending::{abort, finish, notify};
 use crate::locking::line::Line;
 use crate::locking::{begin, early, turn, unlock};
-use crate::saving::{commit, convert, moves, stage, watch};
+use crate::saving::{alarm_monitoring, commit, convert, moves, stage};
 use crate::scheduled::sweep;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
@@ -85,7 +85,7 @@ enum Payload {
         run: Run,
         stack: StackRef,
     },
-    Watch(watch::Payload),
+    Watch(alarm_monitoring::Payload),
     MoveBack {
         run: Run,
         stacks: Vec<StackRef>,
@@ -162,7 +162,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
             let stack = Box::pin(stage::stage(invocation, &run, &stack)).await?;
             respond(&commit::PublishResponse { stack })
         }
-        Payload::Watch(payload) => respond(&Box::pin(watch::watch(payload, invocation)).await?),
+        Payload::Watch(payload) => respond(&Box::pin(alarm_monitoring::watch(payload, invocation)).await?),
         Payload::MoveBack { run, stacks } => {
             respond_empty(Box::pin(moves::take_back(invocation, &run, &stacks)).await)
         }

@@ -46,7 +46,7 @@ impl Mentions {
     pub fn add(&mut self, object: &StoredObject, body: &[u8], prefix: &str, region: &Region) -> Result<bool> {
         let before = self.count();
 
-        match Kind::of(&object.key, prefix) {
+        match Kind::classify(&object.key, prefix) {
             Some(Kind::Record(key)) => {
                 self.add_record(&parsed(object, record::parse(body))?, region);
                 self.producers.remove(&lock_of(&key));

@@ -154,7 +154,7 @@ async fn index_versions(invocation: &Invocation, region: &Region) -> Result<BTre
         .aws
         .store
         .all_versions(&settings.state_bucket, &folder, |object| {
-            if matches!(Kind::of(&object.key, &settings.prefix), Some(Kind::Index(_))) {
+            if matches!(Kind::classify(&object.key, &settings.prefix), Some(Kind::Index(_))) {
                 versions.insert(object.mark().to_owned());
             }
         })

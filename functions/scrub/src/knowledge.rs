@@ -122,7 +122,9 @@ impl Knowledge {
 fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record, Vec<u8>)> {
     let current = || {
         let current = bodies.iter().filter(|(object, _)| object.current);
-        current.filter_map(|(object, body)| Some((object, Kind::of(&object.key, prefix)?, body.as_slice())))
+        current.filter_map(|(object, body)| {
+            Some((object, Kind::classify(&object.key, prefix)?, body.as_slice()))
+        })
     };
     if !current().any(|(_, _, body)| template::may_have_secrets(body)) {
         return BTreeMap::new();

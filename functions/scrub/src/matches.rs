@@ -50,7 +50,7 @@ fn search(bodies: &[Body], prefix: &str, region: &Region, knowledge: &mut Knowle
     let mut matches = Matches::default();
 
     for (object, body) in bodies {
-        let Some(kind) = Kind::of(&object.key, prefix) else { continue };
+        let Some(kind) = Kind::classify(&object.key, prefix) else { continue };
         let (found, _) = knowledge.clean(&kind, object, body)?;
         if found.is_empty() {
             continue;
@@ -71,7 +71,7 @@ async fn current_documents(invocation: &Invocation, root: &RecordKey) -> Result<
 
     let listed = store.list(&settings.state_bucket, &root.templates(&settings.prefix)).await?;
     let mut places: Vec<String> = listed.into_iter().map(|object| object.key).collect();
-    places.retain(|place| matches!(Kind::of(place, &settings.prefix), Some(Kind::Revision(_))));
+    places.retain(|place| matches!(Kind::classify(place, &settings.prefix), Some(Kind::Revision(_))));
     for key in invocation.state.records().nested(root).await?.iter().chain([root]) {
         places.extend([key.state(&settings.prefix), key.kept_template(&settings.prefix)]);
     }

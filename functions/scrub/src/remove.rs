@@ -27,12 +27,14 @@ pub(crate) async fn remove(
 ) -> Result<()> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
+
+    // Only the state bucket keeps versions. The other objects are documents of runs.
     let (of_state, of_runs): (Vec<&StoredObject>, Vec<_>) =
         objects.iter().partition(|object| object.version.is_some());
     for object in of_runs {
         if let Some(Kind::Run(name) | Kind::StackOfRun { run: name, .. }) =
-            Kind::of(&object.key, &settings.prefix)
-            && may_run(invocation, run, &name).await?
+            Kind::classify(&object.key, &settings.prefix)
+            && is_in_progress(invocation, run, &name).await?
         {
             examined.postponed = true;
             let warning = format!(
@@ -42,8 +44,10 @@ pub(crate) async fn remove(
             examined.warnings.push(warning);
             continue;
         }
+
         rewrite(invocation, &settings.runs_bucket, object, knowledge).await?;
     }
+
     // Nobody reads old versions, so they can be deleted while a run works on the stack.
     let (current, old): (Vec<&StoredObject>, Vec<_>) =
         of_state.into_iter().partition(|object| object.current);
@@ -53,6 +57,7 @@ pub(crate) async fn remove(
     {
         doomed.extend(rewrite_locked(invocation, run, key, &current, knowledge).await?);
     }
+
     // A bucket may have had its versioning suspended. Then the new version has the id of the one that it replaced.
     let keys: BTreeSet<&String> = doomed.iter().map(|(key, _)| key).collect();
     let mut alive = BTreeSet::new();
@@ -60,12 +65,14 @@ pub(crate) async fn remove(
         let see = |object: StoredObject| alive.extend(if object.current { version(&object) } else { None });
         store.all_versions(&settings.state_bucket, key, see).await?;
     }
+
     let doomed: Vec<_> = doomed.difference(&alive).cloned().collect();
     store.remove_versions(&settings.state_bucket, &doomed).await?;
     examined.removed_versions += doomed.len();
     Ok(())
 }
 
+/// Returns the key and the version id of an object.
 fn version(object: &StoredObject) -> Option<(String, String)> {
     Some((object.key.clone(), object.version.clone()?))
 }
@@ -81,10 +88,11 @@ async fn rewrite_locked(
     Session::alone_when_free(invocation, run, key, async |_| {
         let mut replaced = Vec::new();
         for object in objects {
-            if let Some(Kind::Revision(_)) = Kind::of(&object.key, &invocation.settings.prefix) {
+            if let Some(Kind::Revision(_)) = Kind::classify(&object.key, &invocation.settings.prefix) {
                 remove_revision(invocation, key, object, knowledge).await?;
                 continue;
             }
+
             // The version that was listed may be an older one by now.
             let written = rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
             replaced.extend(written.map(|version| (object.key.clone(), version)));
@@ -105,7 +113,7 @@ async fn rewrite(
 ) -> Result<Option<String>> {
     let store = &invocation.aws.store;
     let Some(now) = store.get(bucket, &object.key).await? else { return Ok(None) };
-    let Some(kind) = Kind::of(&object.key, &invocation.settings.prefix) else { return Ok(None) };
+    let Some(kind) = Kind::classify(&object.key, &invocation.settings.prefix) else { return Ok(None) };
     let (_, Some(cleaned)) = knowledge.clean(&kind, object, &now.body)? else { return Ok(None) };
     overwrite(invocation, bucket, &object.key, now, cleaned).await
 }
@@ -154,11 +162,12 @@ async fn overwrite(
 }
 
 /// Whether a run with this name may be running. There may be one of each state machine.
-async fn may_run(invocation: &Invocation, own: &Run, name: &str) -> Result<bool> {
+async fn is_in_progress(invocation: &Invocation, own: &Run, name: &str) -> Result<bool> {
     // No execution has such a name. It is that of a plan, and nothing is lost if one fails.
     if name.contains('~') {
         return Ok(false);
     }
+
     let Some((machine, _)) = own.execution.rsplit_once(":cdkd-") else { return Ok(false) };
     for operation in ["deploy", "destroy"] {
         let execution = format!("{machine}:cdkd-{operation}:{name}");

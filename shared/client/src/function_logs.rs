@@ -48,8 +48,7 @@ impl FunctionLogs {
     /// Adds a resource under this name if it is a function.
     pub fn add(&mut self, resource: &DeployedResource, name: &str) {
         let state = &resource.state;
-        if let Some(group_name) =
-            log_group_of_function(state.resource_type(), state.physical_id(), state.properties())
+        if let Some(group_name) = log_group_of_function(state.type_name(), state.id(), state.properties())
             && !resource.is_pending_delete
         {
             let group = Group { function: name.to_owned(), since: self.began, returned: BTreeSet::new() };

@@ -104,7 +104,7 @@ impl Client {
         let exists =
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
         let template = if exists { stack.template().await? } else { None };
-        let remains = template.as_ref().map(Remains::of_template).unwrap_or_default();
+        let remains = template.as_ref().map(Remains::from_template).unwrap_or_default();
         remains.correct(name, record);
         Ok(remains.check_release(name, record)?)
     }
@@ -173,7 +173,7 @@ impl Client {
         for plan in plans {
             let record = self.record(&plan.key).await?;
             let own = record.importable();
-            for name in record.export_names() {
+            for name in record.exported_names() {
                 if let Some(other) = exporters.insert((&plan.key.region, name.clone()), &plan.key) {
                     let message = format!("both {other} and {} export `{name}`", plan.key);
                     let hint = "deploy the app first, so that the export has one stack";
@@ -226,8 +226,8 @@ impl Client {
         // A proxy stack keeps its exports while it gets the resources.
         let proxy = earlier
             .as_ref()
-            .and_then(|template| Some((proxy::owner(template)?, Proxy::of_template(template))));
-        let remains = earlier.as_ref().map(Remains::of_template).unwrap_or_default();
+            .and_then(|template| Some((proxy::owner(template)?, Proxy::from_template(template))));
+        let remains = earlier.as_ref().map(Remains::from_template).unwrap_or_default();
         let processed =
             if remains.has_macros() { stack.template_at(TemplateStage::Processed).await? } else { None };
         let processed = processed.unwrap_or_default();

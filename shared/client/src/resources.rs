@@ -45,7 +45,7 @@ impl DeployedResource {
 
     /// Returns its address in the AWS console.
     pub fn link(&self) -> Option<String> {
-        console_link(self.state.resource_type(), self.state.physical_id(), self.arn(), &self.stack.region)
+        console_link(self.state.type_name(), self.state.id(), self.arn(), &self.stack.region)
     }
 
     /// Whether an ARN is one of the resource's service and region, and ends with its physical id. Some types have no ARN on record.
@@ -53,15 +53,15 @@ impl DeployedResource {
         let Some(Arn { service, region, resource, .. }) = Arn::parse(arn) else {
             return false;
         };
-        let own = self.state.resource_type().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
-        let id = self.state.physical_id().trim_start_matches('/');
+        let own = self.state.type_name().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
+        let id = self.state.id().trim_start_matches('/');
         own.starts_with(service)
             && ["", self.stack.region.as_str()].contains(&region)
             && resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))
     }
 
     fn is_called(&self, wanted: &str) -> bool {
-        let physical_id = self.state.physical_id();
+        let physical_id = self.state.id();
         // The ARN of a log group is written with and without its last part.
         let is_arn = |arn: &str| arn.trim_end_matches(":*") == wanted.trim_end_matches(":*");
         physical_id == wanted

@@ -157,7 +157,7 @@ impl Client {
                 Err(error) if path.is_root() && error.is(Code::StackNotFound) => break,
                 record => record?,
             };
-            let nested = record.resource_states().filter(|(_, state)| state.resource_type() == NESTED);
+            let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
             paths.extend(nested.map(|(logical_id, _)| path.child(logical_id)));
             records.insert(path, record);
         }
@@ -178,7 +178,7 @@ impl Client {
     ) -> Result<cdkd_core::Result<Revision>> {
         let storage = self.state_storage().await?;
         let mut objects = BTreeMap::new();
-        let source = RevisionSource::of(root, &storage.prefix, records.iter());
+        let source = RevisionSource::from_records(root, &storage.prefix, records.iter());
         for place in source.places() {
             objects.extend(self.listed_object(&storage, &place).await?.map(|body| (place, body)));
         }

@@ -186,12 +186,12 @@ impl StackName {
 }
 
 /// Splits the name of a record, such as `Web~Child`, into the name of the parent and the logical id there.
-pub fn split_parent(stack_name: &str) -> Option<(&str, &str)> {
+pub(crate) fn split_parent(stack_name: &str) -> Option<(&str, &str)> {
     stack_name.rsplit_once(SEPARATOR)
 }
 
 /// Returns the name of the record of a stack that is nested in another one.
-pub fn nested_name(stack_name: &str, logical_id: &str) -> String {
+pub(crate) fn nested_name(stack_name: &str, logical_id: &str) -> String {
     format!("{stack_name}{SEPARATOR}{logical_id}")
 }
 

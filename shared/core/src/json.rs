@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// How many levels of lists and objects a document may have. The limit also applies to values that are
 /// computed from documents.
-pub const MAX_DEPTH: usize = 64;
+pub(crate) const MAX_DEPTH: usize = 64;
 
 /// Why a document cannot be read. The fault never quotes the document, which may contain a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

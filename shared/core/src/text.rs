@@ -72,7 +72,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 }
 
 /// Returns a text with at most this many letters. If something is missing, it ends with `…`.
-pub fn clipped(text: &str, most: usize) -> String {
+pub(crate) fn clipped(text: &str, most: usize) -> String {
     if text.chars().nth(most).is_none() {
         return text.to_owned();
     }

@@ -48,7 +48,7 @@ pub fn millis(duration: Duration) -> i64 {
 }
 
 /// Returns a duration in seconds, rounded up. A state machine waits only for whole seconds.
-pub fn whole_seconds(duration: Duration) -> u64 {
+pub(crate) fn whole_seconds(duration: Duration) -> u64 {
     duration.as_secs() + u64::from(duration.subsec_nanos() > 0)
 }
 
@@ -88,12 +88,12 @@ impl fmt::Debug for Timestamp {
 
 /// Stores a [`Duration`] as a number of milliseconds: `#[serde(with = "in_millis")]`. A negative number, which an earlier version of
 /// cdkd has written if the clock was set back, is read as zero.
-pub mod in_millis {
+pub(crate) mod in_millis {
     use std::time::Duration;
 
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_i64(super::millis(*duration))
     }
 

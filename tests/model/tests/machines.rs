@@ -140,7 +140,7 @@ fn l4_a_lock_is_renewed_while_its_run_lives() {
 fn l15_a_run_renews_the_locks_of_its_stacks_that_wait() {
     let mut world = world();
     run(&mut world, acquire("one")).unwrap();
-    let of_run = |execution: &str| Hold::of_run(key("P"), execution.into());
+    let of_run = |execution: &str| Hold::by_run(key("P"), execution.into());
     world.now += 11 * 60_000;
     assert_eq!(run(&mut world, of_run("one")), Ok(true));
     // One renewal is enough for all steps that begin at the same time.
@@ -306,7 +306,7 @@ fn a_lock_that_is_renewed_while_its_stack_is_closed_is_removed() {
     start.now += 11 * 60_000;
     let close = Close::new(lease("P", "one", start.now + 60_000), JournalRemainder::Nothing);
     let close = Worker::new("P", &start, close, nothing);
-    let renewal = Worker::new("P", &start, Hold::of_run(key("P"), "one".into()), nothing);
+    let renewal = Worker::new("P", &start, Hold::by_run(key("P"), "one".into()), nothing);
     let mut renewed = 0;
     in_every_order(&start, &close, &renewal, &mut |world, close, renewal| {
         renewed += usize::from(renewal.end == Some(Ok(true)));

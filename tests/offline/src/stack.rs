@@ -129,7 +129,7 @@ impl OfflineStack {
             notices: Vec::new(),
             warnings: Vec::new(),
         };
-        let mut plan = RunPlan::of_one(&config, Deployment { stack, planned });
+        let mut plan = RunPlan::for_single_stack(&config, Deployment { stack, planned });
         for stack in &mut plan.stacks {
             stack.paths.clone_from(paths);
         }

@@ -202,7 +202,7 @@ impl<'s> StackProvider<'s> {
         {
             return Ok(self.remaining(address).send(&intent, desired).await);
         }
-        if let Some(address) = handle.as_ref().and_then(|(_, state)| remains::Address::of(state)) {
+        if let Some(address) = handle.as_ref().and_then(|(_, state)| remains::Address::from_state(state)) {
             return Ok(self.remaining(address).refuse_new_wait());
         }
         match self.context.stacks().send(&intent, desired, handle.as_ref()).await {

@@ -70,28 +70,35 @@ impl AbortResponse {
     }
 }
 
+/// Ends a run that has failed, in one stack or in all.
 pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<AbortResponse> {
     let run = &payload.run;
     let error = payload.error.explain();
+
     if let Some(stack) = payload.stack {
         let (summary, stack, error) = end_stack(invocation, run, stack, error).await?;
         let response = AbortResponse::new(&error, &[]);
         return Ok(AbortResponse { outcome: Some(summary.outcome), stack: Some(stack), ..response });
     }
+
+    // The run leaves the waiting line too.
     let error = invocation.runs.documents(run).locate(error).await;
     let left = line::remove_execution(invocation, &run.execution);
     let (config, left) = futures::join!(config(invocation, run), left);
     let config = config?;
     left?;
+
     let stacks = match &config {
         // If the `begin` of a destroy failed, it could not return the stacks that it had found.
         Some(config) if payload.stacks.is_empty() => config.stacks().iter().map(StackRef::from).collect(),
         _ => payload.stacks,
     };
+
     let summaries =
         abort_all(invocation, run, config.as_deref(), &stacks, &error, Cause::from(&error)).await?;
     let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
     tidy(invocation, run, &keys).await?;
+
     Ok(AbortResponse::new(&error, &summaries))
 }
 
@@ -104,31 +111,34 @@ pub(crate) async fn end_stack(
 ) -> Result<(StackSummary, StackRef, Error)> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
+
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
     }
     let error = documents.locate(error).await;
-    let (ended, stack) = if let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
-        // A commit whose response was lost, or an earlier try of this step, has already ended the stack. Its
-        // result counts.
-        close_unfinished(invocation, run, &stack, Keep::Truth).await?;
-        earlier
-    } else {
-        let left = UnfinishedState::of_error(&error);
-        let started = stack.documents.contains_key(PlanDocument::NAME) || EarlyPlan::count(&stack) > 0;
-        close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
-        let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
-        let report = steps_to_report(documents, &key).await?;
-        let mut warnings = plan.map(|plan| plan.warnings).unwrap_or_default();
-        warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
-        // The error of a stack whose turn has not come only repeats that another one has failed.
-        let cause = (left != UnfinishedState::NotStarted).then(|| Cause::from(&error));
-        let report = StackReport { warnings, error: cause, ..report };
-        let summary = StackSummary::new(&key, left.outcome());
-        let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
-        let stack = documents.write_of(&stack, &ended).await?;
-        (ended, stack)
-    };
+
+    // A commit whose response was lost, or an earlier try of this step, has already ended the stack. Its result counts.
+    if let Some((ended, stack)) = documents.read_earlier_try::<Ended>(&stack).await? {
+        close_unfinished(invocation, run, &stack, Keep::JournalWithoutClaims).await?;
+        return Ok((ended.summary, stack, error));
+    }
+
+    let left = UnfinishedState::from_error(&error);
+    let started = stack.documents.contains_key(PlanDocument::NAME) || EarlyPlan::count(&stack) > 0;
+    close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
+
+    let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
+    let report = steps_to_report(documents, &key).await?;
+    let mut warnings = plan.map(|plan| plan.warnings).unwrap_or_default();
+    warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
+
+    // The error of a stack whose turn has not come only repeats that another one has failed.
+    let cause = (left != UnfinishedState::NotStarted).then(|| Cause::from(&error));
+    let report = StackReport { warnings, error: cause, ..report };
+
+    let summary = StackSummary::new(&key, left.outcome());
+    let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
+    let stack = documents.write_of(&stack, &ended).await?;
     Ok((ended.summary, stack, error))
 }
 
@@ -145,14 +155,17 @@ pub(crate) async fn abort_all(
     let unchanged = ignore_if_changed(invocation.runs.documents(run).own::<UnchangedStacks>().await)?
         .flatten()
         .unwrap_or_default();
+
     // This must not depend on locks, because a retry does not find those that the first try has removed.
     let found = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
     let (parts, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
         found.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
+
     let (summaries, keep): (Vec<StackSummary>, Vec<Keep>) =
         abort::abort_all(&parts, error).into_iter().unzip();
     let work: Vec<(&StackRef, Keep)> = stacks.iter().zip(keep).collect();
     all_of(each(&work, |(stack, keep)| close_unfinished(invocation, run, stack, *keep)).await)?;
+
     if !summaries.is_empty() {
         let stacks = summaries.iter().cloned().zip(reports).collect();
         write_result(invocation, run, config, &Ending { run, config, stacks }.failed(cause)).await?;
@@ -171,9 +184,11 @@ async fn read_progress(
     let key = stack.key();
     let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
     let ended = ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.of(&key).cloned());
+
     let started = ended.is_some()
         || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some()
         || ignore_if_changed(documents.has_started_early(&key).await)? == Some(true);
+
     let (summary, report) = ended.unzip();
     Ok((StackProgress { key, ended: summary, started }, report))
 }
@@ -207,6 +222,7 @@ pub(crate) async fn close_unfinished(
         // old versions of the lock.
         return unlock_stack(invocation, &key, &run.execution, "").await;
     };
+
     // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
     let held = StackRef { nonce: Some(nonce), ..stack.clone() };
     let kept =
@@ -223,12 +239,14 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     let left = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
         Keep::Journal => return session.record().await?.save().await.map(drop),
-        Keep::Truth => None,
+        Keep::JournalWithoutClaims => None,
         Keep::Attempt(left) => Some(left),
     };
+
     let mut records = session.record().await?;
     let nested = remove_empty_nested(&records.record, &session.found.open);
     session.change(&mut records, nested).await?;
+
     let begun = match left {
         Some(UnfinishedState::RolledBack) => {
             let documents = session.invocation.runs.documents(&session.run);
@@ -236,10 +254,12 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         }
         _ => None,
     };
-    let down = abort::close_unfinished(&mut records, left, begun.as_ref(), &session.found.open);
-    if down.exports_again {
+
+    let closed = abort::close_unfinished(&mut records, left, begun.as_ref(), &session.found.open);
+    if closed.exports_again {
         records.index().await;
     }
+
     let revisions = session.invocation.state.revisions(&session.key);
     // Only people read this mark, so it must not keep the stack from being unlocked.
     if left == Some(UnfinishedState::RolledBack)
@@ -247,16 +267,20 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     {
         tracing::warn!(error = error.message(), "the history does not say that the run is undone");
     }
-    if down.gone {
+
+    if closed.gone {
         revisions.delete_all_but_history().await?;
         return records.delete().await;
     }
     records.save().await?;
+
     if session.run.operation != RunOperation::Deploy || records.stored(&StackPath::ROOT).is_none() {
         return Ok(());
     }
+
     // The run may have written a revision that it has not published, or published one in the place of another.
     revisions.delete(&revisions.obsolete(revisions.list_all().await?, &records).await?).await?;
+
     if matches!(left, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
         futures::try_join!(revisions.mark_failure(), keep_attempt(session, &records))?;
     }

@@ -19,7 +19,7 @@ use crate::ending::abort::AbortResponse;
 use crate::ending::log::{note_completion, note_confirmation, with_incomplete_run};
 use crate::ending::steps::steps_to_report;
 use crate::ending::tidy::tidy;
-use crate::saving::watch;
+use crate::saving::alarm_monitoring;
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -82,7 +82,7 @@ async fn conclude(
     let parts = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
     let ending = Ending { run, config: Some(config), stacks: parts };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
-        let error = Box::pin(watch::report(invocation, run, error, summaries)).await?;
+        let error = Box::pin(alarm_monitoring::report(invocation, run, error, summaries)).await?;
         let error = Box::pin(with_incomplete_run(invocation, run, summaries, error)).await;
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
         return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));

@@ -55,7 +55,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
         // A metric counts these lines, and has an alarm.
         tracing::warn!(execution, failed_run = 1, "a run has failed");
     }
-    let Some(notice) = Notice::of(&run, &ended) else { return Ok(Notified { notified: 0 }) };
+    let Some(notice) = Notice::for_run(&run, &ended) else { return Ok(Notified { notified: 0 }) };
     let mut topics: BTreeSet<String> = invocation.settings.notice_topic.iter().cloned().collect();
     // A run that was refused early has no configuration, and one that destroys has no `notificationArns`.
     if let Some(deploy) = config(invocation, &run).await?.as_ref().and_then(|config| config.deploy().ok()) {

@@ -244,7 +244,7 @@ async fn places(invocation: &Invocation) -> Result<Vec<Position>> {
     let settings = &invocation.settings;
     let listed =
         invocation.aws.store.list(&settings.state_bucket, &Position::folder(&settings.prefix)).await?;
-    Ok(listed.iter().filter_map(|object| Position::of_key(&object.key, &settings.prefix)).collect())
+    Ok(listed.iter().filter_map(|object| Position::from_key(&object.key, &settings.prefix)).collect())
 }
 
 /// Removes an execution from the line, if it is there.

@@ -6,12 +6,12 @@ use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
 use cdkd_core::run::documents::assets::StackAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::PlannedStack;
+use cdkd_core::run::steps::alarm_monitoring::{Interrupted, Undone, error_of_stack};
 use cdkd_core::run::steps::begin::{Begun, stack_id_of};
 use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::finish::{Ended, Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::publish::{self, Evaluation, importable};
 use cdkd_core::run::steps::resolve::PlanDocument;
-use cdkd_core::run::steps::watch::{Interrupted, Undone, error_of_stack};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::tree::stabilizing_resources;
@@ -97,7 +97,8 @@ pub(crate) async fn evaluate(
     let planned = invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await?;
     let evaluation = {
         let tree = planned.tree()?;
-        let evaluate = || Evaluation::of(&planned.plan, &planned.stack, &tree, &records.record, &stack_id);
+        let evaluate =
+            || Evaluation::evaluate(&planned.plan, &planned.stack, &tree, &records.record, &stack_id);
         invocation.lookups.evaluate(&session.key.region, &planned.stack.lookups, evaluate).await?
     };
     Ok((planned, evaluation))

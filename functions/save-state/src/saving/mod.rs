@@ -1,9 +1,9 @@
 //! Writes down what a run has done in a stack, and makes it visible.
 
+pub mod alarm_monitoring;
 pub mod commit;
 pub mod convert;
 pub mod moves;
 pub mod stabilization;
 pub mod stage;
 pub mod templates;
-pub mod watch;

@@ -6,10 +6,10 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::expiring_moves::note_inherited;
 use cdkd_core::run::moves::{Move, changes};
+use cdkd_core::run::steps::alarm_monitoring::Undone;
 use cdkd_core::run::steps::begin::{Begun, note_first_deploy};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
-use cdkd_core::run::steps::watch::Undone;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Error, Result};
 

@@ -15,7 +15,7 @@ use crate::{all_of, each};
 
 /// Notes the resources of a stack on which AWS still works, for [`follow`].
 pub(crate) async fn note(invocation: &Invocation, key: &RecordKey, record: &Record) -> Result<()> {
-    match StabilizingStack::of(key, record) {
+    match StabilizingStack::from_record(key, record) {
         Some(stack) => write(invocation, &stack).await,
         None => Ok(()),
     }

@@ -48,7 +48,7 @@ async fn warn(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Resul
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
     let own_topics = revision.into_iter().flat_map(|revision| revision.notification_arns);
     let topics: BTreeSet<String> = own_topics.chain(installation.notice_topic.clone()).collect();
-    let notice = Notice::of_expiry(key, &settings::iso_8601(end));
+    let notice = Notice::for_expiry(key, &settings::iso_8601(end));
     let mut errors = Vec::new();
     for topic in &topics {
         errors.extend(publish(invocation, topic, &notice).await.err());

@@ -165,7 +165,7 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
         abort_all(invocation, run, config.as_deref(), &stacks, &error, cause).await?;
     } else {
         // A run that only examines changes nothing that would have to be completed.
-        let keep = if only_examines { Keep::Journal } else { Keep::Truth };
+        let keep = if only_examines { Keep::Journal } else { Keep::JournalWithoutClaims };
         let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
         all_of(each(&held, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
     }

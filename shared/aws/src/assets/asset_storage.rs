@@ -29,7 +29,7 @@ pub struct AssetStorage {
 
 impl AssetStorage {
     pub fn bucket<'a>(&'a self, name: &'a str, region: &Region) -> Bucket<'a> {
-        Bucket::of_assets(&self.aws, self.settings.account.as_str(), name, region)
+        Bucket::for_assets(&self.aws, self.settings.account.as_str(), name, region)
     }
 
     /// Reads the marker of a region. Returns `None` if there is no marker, and so no storage of cdkd's own.

@@ -93,7 +93,8 @@ impl GarbageStore {
         };
         let earlier = store.get(bucket, documents::READ).await?;
         let mut read = earlier.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
-        let is_document = |object: &&Listed| StateObject::of(&object.key) == Some(StateObject::Document);
+        let is_document =
+            |object: &&Listed| StateObject::from_key(&object.key) == Some(StateObject::Document);
         read.retain(&listed.iter().filter(is_document).map(|object| object.key.as_str()).collect());
         let unread: Vec<&Listed> =
             listed.iter().filter(is_document).filter(|object| !read.has(&object.key, &object.etag)).collect();
@@ -119,14 +120,14 @@ impl GarbageStore {
     /// Returns the buckets and folders with the documents of the runs that hold a lock or wait for one. Returns `None` if a run has ended
     /// since the listing. Then its records may have changed too.
     async fn runs_at_work(&self, listed: &[Listed]) -> Result<Option<BTreeSet<(String, String)>>> {
-        let locks = listed.iter().filter_map(|object| match StateObject::of(&object.key) {
+        let locks = listed.iter().filter_map(|object| match StateObject::from_key(&object.key) {
             Some(StateObject::Lock(key)) => Some((&object.key, key)),
             _ => None,
         });
         let runs = locks.map(|(place, key)| async move { self.run_with_lock(place, &key).await });
         let runs = try_concurrently(IN_FLIGHT, runs).await?;
         let runs: Option<Vec<Option<Run>>> = runs.into_iter().collect();
-        let waiting = listed.iter().filter_map(|object| match StateObject::of(&object.key) {
+        let waiting = listed.iter().filter_map(|object| match StateObject::from_key(&object.key) {
             Some(StateObject::Waiting(run)) => Some(run),
             _ => None,
         });

@@ -76,10 +76,10 @@ pub struct StoredLayer<'a> {
 impl ImageRegistry {
     /// `account` is the one to which the registry belongs.
     pub fn new(invocation: &Invocation, region: &Region, account: &str) -> Self {
-        Self::of(clients::retrying(&invocation.aws.config, region), region, account)
+        Self::with_config(clients::retrying(&invocation.aws.config, region), region, account)
     }
 
-    fn of(config: SdkConfig, region: &Region, account: &str) -> Self {
+    fn with_config(config: SdkConfig, region: &Region, account: &str) -> Self {
         Self {
             ecr: Client::new(&config),
             config,
@@ -438,7 +438,7 @@ mod tests {
         ];
         for (responses, expected) in table {
             let (config, script) = scripted(responses.clone());
-            let registry = ImageRegistry::of(config, &"eu-west-1".parse().unwrap(), "123456789012");
+            let registry = ImageRegistry::with_config(config, &"eu-west-1".parse().unwrap(), "123456789012");
             let found = registry.put("images", Some("t"), MANIFESTS[0], manifest).await;
             assert_eq!(found.ok().as_deref(), Some(expected));
             assert_eq!(script.asked.lock().unwrap().len(), responses.len());

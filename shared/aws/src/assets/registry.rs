@@ -73,7 +73,7 @@ impl<'a> Repository<'a> {
     }
 
     /// Whether the repository has the tag that says that cdkd has created it.
-    pub async fn is_tagged(&self) -> Result<bool> {
+    pub(crate) async fn is_tagged(&self) -> Result<bool> {
         let response = self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await;
         let tags = self.optional(response, NOT_FOUND, "read the tags of")?.and_then(|found| found.tags);
         Ok(tags.iter().flatten().any(|tag| (tag.key(), tag.value()) == MADE_BY))

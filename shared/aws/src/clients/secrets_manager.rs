@@ -76,7 +76,7 @@ impl SecretsManager {
     }
 
     /// Returns the ids of the versions that have a stage.
-    pub async fn staged_versions(&self, id: &str) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn staged_versions(&self, id: &str) -> Result<Vec<String>, Failure> {
         let found: Description = self.call("DescribeSecret", &json!({ "SecretId": id })).await?;
         Ok(found.version_ids_to_stages.into_iter().flatten().map(|(id, _)| id).collect())
     }

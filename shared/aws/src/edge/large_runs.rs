@@ -34,7 +34,7 @@ pub async fn with_wave_queue(
     let Some(run) = Run::deserialize(&response["run"]).ok().or(given) else { return Ok(response) };
     let queue = match &found {
         Some(found) => Some(found.clone()),
-        None => WaveQueue::of_response(&run.execution, &response, invocation.settings.stacks_per_wave)?,
+        None => WaveQueue::from_response(&run.execution, &response, invocation.settings.stacks_per_wave)?,
     };
     let Some(mut queue) = queue else { return Ok(response) };
     queue.absorb(&mut response)?;

@@ -208,7 +208,7 @@ impl<'i> Handlers<'i> {
     /// Returns what stands before the keys of responses in a region, if that has a bucket for them.
     async fn folder_in(&self, region: &Region) -> Result<Option<String>> {
         let Some(name) = self.0.settings.responses_bucket(region) else { return Ok(None) };
-        Ok(Bucket::of_responses(self.0, &name, region).is_own().await?.then(|| format!("{region}/")))
+        Ok(Bucket::for_responses(self.0, &name, region).is_own().await?.then(|| format!("{region}/")))
     }
 
     /// Returns the bucket of a response, and its key there.

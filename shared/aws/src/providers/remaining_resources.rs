@@ -50,7 +50,7 @@ impl Found {
     fn is_empty(&self) -> bool {
         proxy::is_proxy(&self.template)
             && self.remains.is_empty()
-            && Proxy::of_template(&self.template).is_empty()
+            && Proxy::from_template(&self.template).is_empty()
     }
 }
 
@@ -233,7 +233,7 @@ impl RemainingResource<'_> {
     /// Begins the update that gives the stack the remaining resources of `found`.
     async fn begin(&self, found: &Found, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
-        let template = found.remains.add_to(Proxy::of_template(&found.template).template(prefix));
+        let template = found.remains.add_to(Proxy::from_template(&found.template).template(prefix));
         let (parameter, source) = self.stacks.source(self.address.stack, &template).await?;
         let mut input = json!({ parameter: source, "Capabilities": CAPABILITIES });
         if denies_replacement {
@@ -281,7 +281,7 @@ impl RemainingResource<'_> {
             let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await?;
             let template: Value =
                 response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
-            Ok::<_, Failure>(Found { description, remains: Remains::of_template(&template), template })
+            Ok::<_, Failure>(Found { description, remains: Remains::from_template(&template), template })
         };
         match read.await {
             Ok(found) => {

@@ -45,7 +45,7 @@ impl CloudControl {
     }
 
     /// Returns a schedule as the service has it, or `None` if it does not exist.
-    pub async fn read_schedule(&self, schedule: &Schedule) -> ProviderResult<Option<Value>> {
+    pub(crate) async fn read_schedule(&self, schedule: &Schedule) -> ProviderResult<Option<Value>> {
         let found = self.ask_scheduler("GET", schedule).await;
         found
             .and_then(|response| response.map(|response| response.json()).transpose())

@@ -58,7 +58,7 @@ impl ServiceApis {
     }
 
     /// Returns the APIs for a function that only reads, with its own role.
-    pub fn with_own_role(config: &SdkConfig) -> Rc<Self> {
+    pub(crate) fn with_own_role(config: &SdkConfig) -> Rc<Self> {
         Rc::new(Self { config: config.clone(), closed_role: None })
     }
 

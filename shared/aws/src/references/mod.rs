@@ -149,18 +149,18 @@ impl<'a> View<'a> {
 
     /// Creates a view that asks CloudFormation for what no record has, unless the options of the run forbid
     /// it.
-    pub fn of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
+    pub fn for_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
         Self { pending: task.pending_outputs.clone(), ..Self::before_task(invocation, run, &task.options) }
     }
 
-    /// Does the same as [`Self::of_run`] for a run that has no task yet.
+    /// Does the same as [`Self::for_run`] for a run that has no task yet.
     pub fn before_task(invocation: &'a Invocation, run: &'a Run, options: &Options) -> Self {
         Self { fallback: options.cfn_fallback.then_some(run), ..Self::new(invocation) }
     }
 
     /// Creates the view for the plans of a whole run, which may be made before other accounts are deployed.
     pub fn ahead_of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
-        Self { is_before_pending: true, ..Self::of_run(invocation, run, task) }
+        Self { is_before_pending: true, ..Self::for_run(invocation, run, task) }
     }
 
     /// Finds the values that a template imports or reads from other stacks.
@@ -178,6 +178,7 @@ impl<'a> View<'a> {
         dropped: &DroppedExports,
     ) -> Result<Imported> {
         let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
+
         let mut recorded = IndexMap::new();
         for (name, places) in &reads.exports {
             match planned_stacks.export(own, name) {
@@ -192,15 +193,33 @@ impl<'a> View<'a> {
                 }
             }
         }
+
         if !recorded.is_empty() {
             self.import_exports(own, &recorded, dropped, &mut imported).await?;
         }
+
+        self.read_outputs(own, reads, planned_stacks, &mut imported).await?;
+        Ok(imported)
+    }
+
+    /// Adds to `imported` the outputs that a template reads with `Fn::GetStackOutput`.
+    async fn read_outputs(
+        &self,
+        own: &RecordKey,
+        reads: &template::Reads,
+        planned_stacks: &PlannedStacks,
+        imported: &mut Imported,
+    ) -> Result<()> {
+        let account = self.invocation.settings.account.as_str();
+
+        // An output is pending if the deploy of another account, which belongs to the same command, creates or changes it.
+        let is_pending = |read: &OutputRead| {
+            read.other_account(account)
+                .is_some_and(|other| self.pending.has(&other, &read.source, &read.output))
+        };
+
         let mut outputs = Vec::new();
         let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
-        let account = self.invocation.settings.account.as_str();
-        let is_pending = |read: &OutputRead| {
-            read.other_account(account).is_some_and(|of| self.pending.has(&of, &read.source, &read.output))
-        };
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
             let ahead = if read.other_account(account).is_none() {
@@ -208,6 +227,7 @@ impl<'a> View<'a> {
             } else {
                 (self.is_before_pending && is_pending(read)).then(|| Ahead::After(read.source.clone()))
             };
+
             match (ahead, &read.role) {
                 (Some(Ahead::Value(found)), _) => {
                     imported.outputs.insert(read.clone(), found);
@@ -219,10 +239,11 @@ impl<'a> View<'a> {
                 (None, None) => outputs.push(read),
             }
         }
+
         for ((role, source), reads) in through {
             // The role may have been created a moment ago, and IAM takes a while to spread that.
             let mut tries = if reads.iter().any(|read| is_pending(read)) { NEW_ROLE_TRIES } else { 1 };
-            while let Err(error) = self.read_through(own, role, source, &reads, &mut imported).await {
+            while let Err(error) = self.read_through(own, role, source, &reads, imported).await {
                 tries -= 1;
                 if tries == 0 || error.code() != Code::AccessDenied {
                     return Err(error);
@@ -230,11 +251,13 @@ impl<'a> View<'a> {
                 system::sleep(Duration::from_secs(1)).await;
             }
         }
+
         self.load(outputs.iter().map(|read| read.source.clone()).collect()).await;
         for read in outputs {
             let loaded = self.record(&read.source).await;
             let record = loaded.as_ref().as_ref().map_err(Clone::clone)?;
             let record = record.as_ref().map(|loaded| &loaded.record);
+
             if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
                 imported.outputs.insert(read.clone(), found);
                 if record.and_then(Record::deploy).is_some_and(|deploy| deploy.expires_at.is_some()) {
@@ -245,7 +268,7 @@ impl<'a> View<'a> {
                 imported.foreign_outputs.insert(read.clone(), value);
             }
         }
-        Ok(imported)
+        Ok(())
     }
 
     /// Asks CloudFormation for an output of a stack that has no record.
@@ -253,9 +276,11 @@ impl<'a> View<'a> {
         let source = &read.source;
         let name = read.output.as_str();
         let missing = || resolve::no_such_stack(source, name);
+
         if self.fallback.is_none() {
             return Err(missing());
         }
+
         match self.invocation.cloudformation.outputs(source).await? {
             Lookup::Known(Some(mut outputs)) => match outputs.remove(name) {
                 Some(value) => Ok(value),
@@ -283,6 +308,7 @@ impl<'a> View<'a> {
             Lookup::Known(known) => (Some(known), None),
             Lookup::Refused(why) => (None, Some(why)),
         };
+
         let mut errors = Vec::new();
         for name in absent {
             if let Some(value) = known.and_then(|known| known.get(name)) {
@@ -290,6 +316,7 @@ impl<'a> View<'a> {
                 imported.foreign_exports.insert(name.to_owned(), foreign);
                 continue;
             }
+
             let mut error = resolver.not_found(name);
             if let Some(place) = names.get(name).and_then(|places| places.first()) {
                 error = error.place(place);
@@ -308,6 +335,7 @@ impl<'a> View<'a> {
         if let Some(known) = self.foreign.borrow().get(region) {
             return Ok(Rc::clone(known));
         }
+
         let response = if let Some(kept) = self.invocation.runs.documents(run).foreign_exports(region).await?
         {
             Lookup::Known(kept.exports)
@@ -319,6 +347,7 @@ impl<'a> View<'a> {
             let proxies: Vec<&str> = proxies.map(|(key, _)| key.stack.as_str()).collect();
             self.invocation.cloudformation.exports(region, &proxies).await?
         };
+
         let response = Rc::new(response);
         self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&response));
         Ok(response)
@@ -349,6 +378,7 @@ impl<'a> View<'a> {
     ) -> Result<()> {
         let Some(first) = reads.first() else { return Ok(()) };
         let is_in_other_account = first.other_account(self.invocation.settings.account.as_str()).is_some();
+
         let there = self.invocation.through(role).await?;
         let loaded = there
             .state
@@ -356,21 +386,27 @@ impl<'a> View<'a> {
             .read(source)
             .await
             .map_err(|error| through_role::refused(error, first, role));
+
+        // A role may be allowed to read only from CloudFormation. So a denied read counts like a missing record.
         let has_no_record =
             loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
         if has_no_record
             && self.fallback.is_some()
             && let Lookup::Known(Some(outputs)) = there.cloudformation.outputs(source).await?
         {
-            for read in reads {
-                let missing =
-                    || resolve::no_such_output(source, &read.output, outputs.keys().map(String::as_str));
-                imported
-                    .foreign_outputs
-                    .insert((*read).clone(), outputs.get(&read.output).ok_or_else(missing)?.clone());
+            for &read in reads {
+                let Some(value) = outputs.get(&read.output) else {
+                    return Err(resolve::no_such_output(
+                        source,
+                        &read.output,
+                        outputs.keys().map(String::as_str),
+                    ));
+                };
+                imported.foreign_outputs.insert(read.clone(), value.clone());
             }
             return Ok(());
         }
+
         let loaded = loaded?;
         let record = loaded.as_ref().map(|loaded| &loaded.record);
         for read in reads {
@@ -382,6 +418,7 @@ impl<'a> View<'a> {
                 resolve::output(own, source, &read.output, record)?
                     .ok_or_else(|| resolve::no_such_stack(source, &read.output))
             };
+
             imported
                 .outputs
                 .insert((*read).clone(), found.map_err(|error| error.detail("role", role.as_str()))?);
@@ -389,6 +426,8 @@ impl<'a> View<'a> {
         Ok(())
     }
 
+    /// Adds to `imported` the exports that no stack of the run is going to publish. It asks the index, then the records of the region,
+    /// and then CloudFormation.
     async fn import_exports(
         &self,
         own: &RecordKey,
@@ -398,6 +437,7 @@ impl<'a> View<'a> {
     ) -> Result<()> {
         let index = self.index(&own.region).await?;
         let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), dropped.clone());
+
         let producers = resolver.producers();
         self.load(producers.iter().cloned().collect()).await;
         for key in &producers {
@@ -408,10 +448,12 @@ impl<'a> View<'a> {
                 imported.etags.insert(key.clone(), etag);
             }
         }
+
         if !resolver.misses().is_empty() {
             self.scan_exports(own, index.is_some(), &mut resolver).await?;
         }
         self.foreign_exports(own, names, &resolver, imported).await?;
+
         for (name, found) in resolver.all_found() {
             imported.exports.insert(name.to_owned(), found.clone());
         }
@@ -424,20 +466,22 @@ impl<'a> View<'a> {
     async fn scan_exports(&self, own: &RecordKey, indexed: bool, resolver: &mut Resolver) -> Result<()> {
         let records = self.extracts_of(&own.region).await?;
         resolver.scan(records.iter())?;
-        let patches: Vec<(ExportName, IndexEntry)> = resolver
-            .all_found()
-            .filter(|(_, found)| found.patch)
-            .map(|(name, found)| {
+
+        let mut patches: Vec<(ExportName, IndexEntry)> = Vec::new();
+        for (name, found) in resolver.all_found() {
+            if found.needs_index_patch {
                 let entry =
                     IndexEntry { value: found.value.clone(), producer: found.producer.clone(), etag: None };
-                (name.to_owned(), entry)
-            })
-            .collect();
+                patches.push((name.to_owned(), entry));
+            }
+        }
+
         let readable = || records.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
         // If there is no index, it is created. If another writer creates it first, that one is corrected.
         if !indexed && self.invocation.index.make(Index::rebuild(&own.region, readable())).await {
             return Ok(());
         }
+
         let changed = self
             .invocation
             .index
@@ -451,6 +495,7 @@ impl<'a> View<'a> {
                 Ok(())
             })
             .await;
+
         // The index is only a hint, so an import does not fail because it could not be written. An index with
         // a newer version is an error all the same (requirement E11).
         match changed {
@@ -519,13 +564,13 @@ impl<'a> View<'a> {
 
     /// Searches all records for consumers of a stack, or only of some of its exports (requirements E21, E35).
     pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[ExportName]>) -> Result<Scan> {
-        let records = self.scanned(producer).await?;
+        let records = self.extracts_for_scan(producer).await?;
         scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
     }
 
     /// Searches all records for the stacks that hold one of the resources which a stack removes (requirement E48).
     pub async fn dependents(&self, producer: &RecordKey, removed: &RemovedResources) -> Result<Dependents> {
-        let records = self.scanned(producer).await?;
+        let records = self.extracts_for_scan(producer).await?;
         dependents::find(producer, removed, records.iter().flat_map(|region| region.iter()))
     }
 
@@ -549,11 +594,13 @@ impl<'a> View<'a> {
         let locks = self
             .locks
             .get_or_init(|| async {
+                // A lock with the `ETag` of one that was found to be cdkd's own is not read again.
                 let known = &self.invocation.aws.known_locks;
-                let (same, other): (Vec<_>, Vec<_>) =
+                let (of_cdkd, unknown): (Vec<_>, Vec<_>) =
                     estate.locks.iter().partition(|(_, etag)| known.borrow().contains(etag));
-                known.replace(same.into_iter().map(|(_, etag)| etag.clone()).collect());
-                let reads = other.into_iter().map(|(key, etag)| async move {
+                known.replace(of_cdkd.into_iter().map(|(_, etag)| etag.clone()).collect());
+
+                let reads = unknown.into_iter().map(|(key, etag)| async move {
                     let lock = self.invocation.state.records().read_lock(key).await;
                     if matches!(&lock, Ok(Some(lock)) if lock.execution().is_some()) {
                         known.borrow_mut().insert(etag.clone());
@@ -563,20 +610,26 @@ impl<'a> View<'a> {
                 concurrently(crate::store::estate::IN_FLIGHT, reads).await
             })
             .await;
-        let held = locks
-            .iter()
-            .filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)));
-        Ok(held.collect())
+
+        let mut held = Vec::new();
+        for (key, lock) in locks {
+            match lock {
+                Ok(Some(lock)) => held.push((key, Ok(lock))),
+                Ok(None) => {}
+                Err(error) => held.push((key, Err(error))),
+            }
+        }
+        Ok(held)
     }
 
     /// Returns what all records say, unless another tool may be about to change one.
-    async fn scanned(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
+    async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
         self.all_extracts().await
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
-    pub async fn check_claims(
+    pub(crate) async fn check_claims(
         &self,
         own: &RecordKey,
         names: &[ExportName],
@@ -586,10 +639,11 @@ impl<'a> View<'a> {
             return Ok(());
         }
         let records = self.extracts_of(&own.region).await?;
-        let readable: Vec<(&RecordKey, &RecordReferences)> = records
-            .iter()
-            .map(|(key, record)| Ok((key, record.map_err(Clone::clone)?)))
-            .collect::<Result<_>>()?;
+
+        let mut readable: Vec<(&RecordKey, &RecordReferences)> = Vec::new();
+        for (key, record) in records.iter() {
+            readable.push((key, record.map_err(Clone::clone)?));
+        }
         export_state::conflicts(own, names, dropped, readable)
     }
 }

@@ -88,8 +88,8 @@ impl ProxyStack<'_> {
         }
         Ok(Some(Found {
             description,
-            content: Proxy::of_template(&template),
-            remains: Remains::of_template(&template),
+            content: Proxy::from_template(&template),
+            remains: Remains::from_template(&template),
         }))
     }
 

@@ -74,7 +74,7 @@ enum Setting {
 impl<'a> Bucket<'a> {
     /// Returns the state bucket of this installation. If it does not exist yet, [`Self::ensure`] creates it
     /// in this region.
-    pub async fn of_state(invocation: &'a Invocation) -> Result<Self> {
+    pub async fn for_state(invocation: &'a Invocation) -> Result<Self> {
         let settings = &invocation.settings;
         Ok(Self {
             s3: invocation.aws.store.client(&settings.state_bucket).await?,
@@ -87,7 +87,7 @@ impl<'a> Bucket<'a> {
     }
 
     /// Returns the bucket for the assets of a region.
-    pub(crate) fn of_assets(aws: &Aws, account: &'a str, name: &'a str, region: &Region) -> Self {
+    pub(crate) fn for_assets(aws: &Aws, account: &'a str, name: &'a str, region: &Region) -> Self {
         Self {
             s3: aws.store.client_in(region),
             name,
@@ -99,8 +99,8 @@ impl<'a> Bucket<'a> {
     }
 
     /// Returns a bucket with the name of [`crate::settings::Settings::responses_bucket`].
-    pub fn of_responses(invocation: &'a Invocation, name: &'a str, region: &Region) -> Self {
-        let bucket = Self::of_assets(&invocation.aws, invocation.settings.account.as_str(), name, region);
+    pub fn for_responses(invocation: &'a Invocation, name: &'a str, region: &Region) -> Self {
+        let bucket = Self::for_assets(&invocation.aws, invocation.settings.account.as_str(), name, region);
         Self { purpose: Purpose::Responses, ..bucket }
     }
 
@@ -332,7 +332,7 @@ impl<'a> Bucket<'a> {
     }
 
     /// Whether this asset bucket has the tag that says that cdkd has created it.
-    pub async fn is_tagged(&self) -> Result<bool> {
+    pub(crate) async fn is_tagged(&self) -> Result<bool> {
         let request = self.s3.get_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account);
         match request.send().await.map_err(|error| Failure::of(&error)) {
             Ok(tagging) => Ok(tagging.tag_set.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY)),

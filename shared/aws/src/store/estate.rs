@@ -250,7 +250,7 @@ impl EstateStore {
 
     /// Writes `references.json` if more than a tenth of the records had to be read, so that the next scan
     /// reads fewer. A failure is ignored. If another writer was faster, its document is as good.
-    pub async fn remember_extracts(&self, extracts: &RegionReferences) {
+    pub(crate) async fn remember_extracts(&self, extracts: &RegionReferences) {
         if extracts.read * 10 <= extracts.extracts.len() {
             return;
         }

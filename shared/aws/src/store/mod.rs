@@ -229,7 +229,7 @@ impl Store {
     }
 
     /// Reads an object unless it still has this `ETag`.
-    pub async fn get_if_changed(&self, bucket: &str, key: &str, etag: &str) -> Result<Changed> {
+    pub(crate) async fn get_if_changed(&self, bucket: &str, key: &str, etag: &str) -> Result<Changed> {
         for tries in 0.. {
             match self.read(bucket, key, Read { if_none_match: Some(etag), ..Read::default() }).await? {
                 Found::Yes(object, _) => return Ok(Changed::Now(object.body)),
@@ -400,7 +400,7 @@ impl Store {
 
     /// Deletes an object if it still has this `ETag`. Returns `false` if it has another one. If the object is
     /// gone, it counts as deleted, because the response to a first try may have been lost.
-    pub async fn delete_matching(&self, bucket: &str, key: &str, etag: &str) -> Result<bool> {
+    pub(crate) async fn delete_matching(&self, bucket: &str, key: &str, etag: &str) -> Result<bool> {
         let mut tries = 0;
         loop {
             tries += 1;

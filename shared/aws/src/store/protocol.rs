@@ -55,7 +55,7 @@ fn name(effect: &Effect) -> String {
 
 /// Carries out the effects on the lock and the journal of one stack.
 #[derive(Clone, Copy)]
-pub struct LockAndJournal<'a> {
+pub(crate) struct LockAndJournal<'a> {
     pub invocation: &'a Invocation,
     pub key: &'a RecordKey,
 }

@@ -122,7 +122,7 @@ impl Records<'_> {
 
     /// Returns the region that the record names which version 1 stored for a stack. A record that names none
     /// counts nowhere.
-    pub async fn region_of_first_version(self, stack: &StackName) -> Result<Option<Region>> {
+    pub(crate) async fn region_of_first_version(self, stack: &StackName) -> Result<Option<Region>> {
         #[derive(Deserialize)]
         struct Body {
             region: Option<Region>,
@@ -133,7 +133,7 @@ impl Records<'_> {
     }
 
     /// Reads a record, unless it still has the `ETag` in `unless`.
-    pub async fn read_if_changed(self, key: &RecordKey, unless: Option<String>) -> Result<Seen> {
+    pub(crate) async fn read_if_changed(self, key: &RecordKey, unless: Option<String>) -> Result<Seen> {
         let Some(etag) = unless else {
             let loaded = self.read(key).await?;
             return Ok(loaded.map_or(Seen::Gone, |loaded| Seen::Now(Box::new(loaded.record))));

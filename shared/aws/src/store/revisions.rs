@@ -46,7 +46,7 @@ impl<'a> Revisions<'a> {
         self,
         records: impl IntoIterator<Item = (&'r StackPath, &'r Record)>,
     ) -> RevisionSource {
-        RevisionSource::of(self.key, self.prefix, records)
+        RevisionSource::from_records(self.key, self.prefix, records)
     }
 
     /// Reads a revision that the record probably names, so that this does not have to wait for the record.
@@ -103,7 +103,7 @@ impl<'a> Revisions<'a> {
     pub async fn list_nested(self) -> Result<Vec<StoredObject>> {
         let mut listed = self.list_folder(self.key.nested_templates(self.prefix)).await?;
         listed.retain(|object| {
-            matches!(Kind::of(&object.key, self.prefix), Some(Kind::Template(key)) if key.region == self.key.region)
+            matches!(Kind::classify(&object.key, self.prefix), Some(Kind::Template(key)) if key.region == self.key.region)
         });
         Ok(listed)
     }

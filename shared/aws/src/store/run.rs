@@ -285,7 +285,7 @@ impl RunDocuments<'_> {
     }
 
     /// Reads the last of several documents of a type, each of which has its digest as the name of its part.
-    pub async fn read_by_digest<D: Document>(&self) -> Result<D> {
+    pub(crate) async fn read_by_digest<D: Document>(&self) -> Result<D> {
         let digest = self.run.documents.get(D::NAME);
         let part = digest.map(Digest::to_string).unwrap_or_default();
         self.read_at(&self.run.document(&part_name::<D>(&part)), digest).await
@@ -298,7 +298,11 @@ impl RunDocuments<'_> {
 
     /// Writes the exports that CloudFormation has in a region. Returns the run with the digest of the
     /// document.
-    pub async fn write_foreign_exports(&self, region: &Region, exports: &ForeignExports) -> Result<Run> {
+    pub(crate) async fn write_foreign_exports(
+        &self,
+        region: &Region,
+        exports: &ForeignExports,
+    ) -> Result<Run> {
         let name = ForeignExports::name(region);
         let digest = self.put(&self.run.document(&name), exports).await?;
         Ok(self.run.clone().with_document(&name, digest))

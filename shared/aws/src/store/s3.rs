@@ -136,7 +136,7 @@ impl S3 {
     }
 
     /// Returns a client for a region.
-    pub fn client_in(&self, region: &str) -> Client {
+    pub(crate) fn client_in(&self, region: &str) -> Client {
         if self.config.region().is_some_and(|own| own.as_ref() == region) {
             return self.home.clone();
         }

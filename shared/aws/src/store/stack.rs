@@ -244,7 +244,7 @@ impl Session {
         let stacks = config.map(|config| config.stacks()).unwrap_or_default();
         let renewals = stacks.into_iter().filter(|stack| *stack != self.key).map(|key| async move {
             let effects = LockAndJournal { invocation: &self.invocation, key: &key };
-            let _held = drive(&effects, Hold::of_run(key.clone(), self.run.execution.clone())).await;
+            let _held = drive(&effects, Hold::by_run(key.clone(), self.run.execution.clone())).await;
         });
         concurrently(AT_ONCE, renewals).await;
     }

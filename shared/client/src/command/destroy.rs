@@ -397,7 +397,7 @@ impl Destroy {
                 || resources.iter().any(has_policy)
         };
         let line = |resource: &DeployedResource| {
-            let type_name = resource.state.resource_type();
+            let type_name = resource.state.type_name();
             let name = one_line(resource.name());
             let stays = self.retain_all
                 || !resource.is_pending_delete
@@ -526,7 +526,7 @@ fn constructs_of(resources: &[DeployedResource]) -> Constructs {
 
 /// Whether a resource holds data, or is a custom resource that may delete the data of another one.
 fn has_data(resource: &DeployedResource) -> bool {
-    holds_data(resource.state.resource_type()) || deletes_data(&resource.state)
+    holds_data(resource.state.type_name()) || deletes_data(&resource.state)
 }
 
 /// The consumers of some stacks, their consumers, and so on.

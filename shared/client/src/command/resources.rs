@@ -72,12 +72,12 @@ impl Resources {
         for resource in &resources {
             let mut head = vec![
                 terminal.paint_result(Color::Bold, &one_line(resource.name())),
-                resource.state.resource_type().to_owned(),
+                resource.state.type_name().to_string(),
             ];
             head.extend(terminal.is_verbose().then(|| resource.logical_id.clone()));
             head.extend(is_search.then(|| format!("in {}", resource.stack)));
             head.extend(resource.is_pending_delete.then(|| "waits to be deleted".to_owned()));
-            terminal.print(&format!("{}\n  {}", head.join("  "), one_line(resource.state.physical_id())));
+            terminal.print(&format!("{}\n  {}", head.join("  "), one_line(resource.state.id())));
             if let Some(link) = resource.link() {
                 terminal.print(&format!("  {}", terminal.paint_result(Color::Gray, &link)));
             }
@@ -89,7 +89,7 @@ impl Resources {
 fn as_json(resource: &DeployedResource) -> Value {
     json!({
         "stack": resource.stack.stack, "region": resource.stack.region, "logicalId": resource.logical_id, "path": resource.path,
-        "type": resource.state.resource_type(), "physicalId": resource.state.physical_id(), "arn": resource.arn(),
+        "type": resource.state.type_name(), "physicalId": resource.state.id(), "arn": resource.arn(),
         "console": resource.link(), "pendingDelete": resource.is_pending_delete,
     })
 }

@@ -136,7 +136,7 @@ impl<'c> ReleasedStack<'c> {
     }
 
     async fn restore(&self, found: &Stack, adopting: &Value) -> Result<()> {
-        if StackProtection::of_template(adopting).termination_protection {
+        if StackProtection::from_template(adopting).termination_protection {
             self.protect().await?;
         }
         let template = self.harmless_template(found, adopting).await?;

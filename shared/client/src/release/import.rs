@@ -76,7 +76,8 @@ impl ReleasedStack<'_> {
             return Ok(());
         }
         self.set_policy(ALLOW_ALL).await?;
-        let of_proxy = Remains::of_template(&template).add_to(Proxy::of_template(&template).template(prefix));
+        let of_proxy =
+            Remains::from_template(&template).add_to(Proxy::from_template(&template).template(prefix));
         let (body, url) = self.body(&of_proxy).await?;
         let update = self.api.update_stack().stack_name(&self.name).set_capabilities(Some(capabilities()));
         let update = update.set_template_body(body).set_template_url(url);

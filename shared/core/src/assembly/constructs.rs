@@ -18,7 +18,7 @@ pub struct Construct {
 }
 
 /// Returns the construct path in the `Metadata` of a resource.
-pub fn path_in(metadata: &Value) -> Option<&str> {
+pub(crate) fn path_in(metadata: &Value) -> Option<&str> {
     metadata["aws:cdk:path"].as_str()
 }
 

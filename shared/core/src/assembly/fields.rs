@@ -31,7 +31,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Creates the error for a field that does not have the form `expected`.
-    pub fn wrong_field(&self, key: &str, expected: &str) -> Error {
+    pub(crate) fn wrong_field(&self, key: &str, expected: &str) -> Error {
         let field = self.path_of(key);
         Error::new(self.code, format!("field `{field}` of {} has to be {expected}", self.document))
             .detail("field", field)
@@ -42,14 +42,14 @@ impl<'a> Fields<'a> {
         self.field(key, "a string", Value::as_str)
     }
 
-    pub fn required_text(&self, key: &str) -> Result<&'a str> {
+    pub(crate) fn required_text(&self, key: &str) -> Result<&'a str> {
         match self.text(key)? {
             Some(text) if !text.is_empty() => Ok(text),
             _ => Err(self.wrong_field(key, "a string that is not empty")),
         }
     }
 
-    pub fn owned_text(&self, key: &str) -> Result<Option<String>> {
+    pub(crate) fn owned_text(&self, key: &str) -> Result<Option<String>> {
         Ok(self.text(key)?.map(str::to_owned))
     }
 
@@ -67,7 +67,7 @@ impl<'a> Fields<'a> {
 
     /// Reads a map of strings in the order of the document. It is empty if the field is absent. Numbers and
     /// booleans become text, as AWS takes them too.
-    pub fn text_map(&self, key: &str) -> Result<IndexMap<String, String>> {
+    pub(crate) fn text_map(&self, key: &str) -> Result<IndexMap<String, String>> {
         let map = |value: &'a Value| {
             value.as_object()?.iter().map(|(key, item)| Some((key.clone(), json::scalar(item)?))).collect()
         };
@@ -89,7 +89,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a list of objects. It is empty if the field is absent.
-    pub fn object_list(&self, key: &str) -> Result<Vec<Fields<'a>>> {
+    pub(crate) fn object_list(&self, key: &str) -> Result<Vec<Fields<'a>>> {
         let Some(items) = self.field(key, "a list of objects", Value::as_array)? else {
             return Ok(Vec::new());
         };

@@ -16,7 +16,7 @@ pub(super) const FORGOTTEN: &str = "cdkd:forgotten";
 
 /// The resources to forget, and the values that stay on record for others.
 #[derive(Clone, Copy)]
-pub struct Forgotten<'f> {
+pub(crate) struct Forgotten<'f> {
     pub ids: &'f [LogicalId],
     pub known: &'f dyn Resources,
     /// The path of the stack with the template. That of a stack that is not nested is empty.
@@ -40,7 +40,7 @@ impl Forgotten<'_> {
     ///
     /// # Errors
     /// Returns `InvalidInput` for a nested stack, and for a resource whose secret others use.
-    pub fn remove_from(&self, template: &mut Value) -> Result<Vec<String>> {
+    pub(crate) fn remove_from(&self, template: &mut Value) -> Result<Vec<String>> {
         let resources = template["Resources"].as_object().into_iter().flatten();
         let found: Vec<String> = resources.map(|(id, _)| id.clone()).filter(|id| self.has(id)).collect();
         if found.is_empty() {

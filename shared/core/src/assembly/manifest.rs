@@ -13,7 +13,7 @@ use crate::error::{Code, Error, Result};
 /// `*.assets.json`. aws-cdk-lib 2.276.0 writes this one. Each addition to the schema raises the version, and
 /// a tool that does not know an addition may deploy something else than the app says. Therefore cdkd refuses
 /// newer versions, as the CDK CLI does.
-pub const MAX_SCHEMA: u64 = 55;
+pub(crate) const MAX_SCHEMA: u64 = 55;
 
 /// The content of a `manifest.json`.
 #[derive(Clone, Debug, PartialEq)]

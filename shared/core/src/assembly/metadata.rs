@@ -25,7 +25,7 @@ pub enum Level {
 }
 
 /// The metadata of a construct or a resource that excludes it from moves.
-pub const DO_NOT_REFACTOR: &str = "aws:cdk:do-not-refactor";
+pub(crate) const DO_NOT_REFACTOR: &str = "aws:cdk:do-not-refactor";
 
 /// The part of a stack's metadata that a deploy needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -71,7 +71,7 @@ impl DeclaredResource {
 }
 
 /// Reads a document of the assembly.
-pub type ReadFile<'f> = &'f dyn Fn(&str) -> Option<Vec<u8>>;
+pub(crate) type ReadFile<'f> = &'f dyn Fn(&str) -> Option<Vec<u8>>;
 
 /// Returns the only resource of these types that is called `wanted`. If there is none, the only one below the construct with this
 /// path counts.

@@ -32,7 +32,7 @@ pub struct Request {
 
 /// A stack that the run deploys, with its place in the order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StackToDeploy {
+pub(crate) struct StackToDeploy {
     /// The index of the stack in [`Assembly::stacks`].
     pub index: usize,
     pub key: RecordKey,
@@ -51,7 +51,7 @@ pub struct StackToDeploy {
 /// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
 /// Then it adds the stacks whose exports the selected templates import.
 #[derive(Clone, Debug)]
-pub struct StackSelector {
+pub(crate) struct StackSelector {
     pub assembly: Assembly,
     request: Request,
     /// The stacks that the input names, as indices in [`Assembly::stacks`].
@@ -88,12 +88,12 @@ impl StackSelector {
     }
 
     /// Whether the links of a stack are known, because its template has been read.
-    pub fn has_links(&self, index: usize) -> bool {
+    pub(crate) fn has_links(&self, index: usize) -> bool {
         self.links.contains_key(&index)
     }
 
     /// Stores the imports, exports and output reads of a stack.
-    pub fn set_links(&mut self, index: usize, links: Links) {
+    pub(crate) fn set_links(&mut self, index: usize, links: Links) {
         self.links.insert(index, links);
     }
 
@@ -105,7 +105,7 @@ impl StackSelector {
     /// Returns the stacks whose templates have to be read because they may export what a selected stack
     /// imports. The list is empty if the selected stacks export everything that is imported, which is always
     /// true for imports that CDK itself creates.
-    pub fn possible_exporters(&self) -> Vec<usize> {
+    pub(crate) fn possible_exporters(&self) -> Vec<usize> {
         if self.request.exclusively {
             return Vec::new();
         }
@@ -124,7 +124,7 @@ impl StackSelector {
     ///
     /// Fails with `AmbiguousStack` if two selected stacks have the same name and region, and with
     /// `InvalidAssembly` if a name or region is not valid.
-    pub fn include_exporters(&mut self) -> Result<bool> {
+    pub(crate) fn include_exporters(&mut self) -> Result<bool> {
         if self.request.exclusively {
             return Ok(false);
         }

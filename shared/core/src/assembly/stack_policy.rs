@@ -21,7 +21,7 @@ pub const ONLY_MODIFY: &str =
     r#"{"Statement":[{"Effect":"Allow","Action":"Update:Modify","Principal":"*","Resource":"*"}]}"#;
 
 /// How many characters a policy may have (AWS CloudFormation API Reference, `SetStackPolicy`).
-pub const LONGEST_POLICY: usize = 16_384;
+pub(crate) const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
@@ -48,7 +48,7 @@ pub fn deleting_only(logical_ids: &[&str]) -> String {
 pub fn of_owner(present: &str, template: &Value) -> String {
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     if is_being_adopted(template) && parse(present) == parse(DENY_ALL) {
-        return StackProtection::of_template(template).policy;
+        return StackProtection::from_template(template).policy;
     }
     present.to_owned()
 }
@@ -60,7 +60,7 @@ pub fn protected(policy: &str, template: &Value) -> Vec<String> {
 
 /// Returns the policy that keeps these resources from being replaced or deleted, and allows all else. If their ids do not fit,
 /// it has the longest beginnings of them that do, and that none of the `others` has. Returns `None` if there are no such.
-pub fn protecting(protected: &[&str], others: &[&str]) -> Option<String> {
+pub(crate) fn protecting(protected: &[&str], others: &[&str]) -> Option<String> {
     let shared_length =
         |id: &str, other: &str| id.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
     let needed_length =

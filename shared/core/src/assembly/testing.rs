@@ -67,7 +67,7 @@ pub fn zip(files: &[File<'_>]) -> Vec<u8> {
 }
 
 /// Changes the size of the first file in the central directory of an archive.
-pub fn with_stated_size(mut zip: Vec<u8>, size: u32) -> Vec<u8> {
+pub(crate) fn with_stated_size(mut zip: Vec<u8>, size: u32) -> Vec<u8> {
     let record = zip.windows(4).position(|bytes| bytes == b"PK\x01\x02").unwrap();
     zip[record + 24..record + 28].copy_from_slice(&size.to_le_bytes());
     zip
@@ -118,7 +118,7 @@ pub fn stack(dependencies: &[&str]) -> Value {
     stack_in("aws://unknown-account/unknown-region", dependencies)
 }
 
-pub fn stack_in(environment: &str, dependencies: &[&str]) -> Value {
+pub(crate) fn stack_in(environment: &str, dependencies: &[&str]) -> Value {
     json!({
         "type": "aws:cloudformation:stack",
         "environment": environment,
@@ -164,7 +164,7 @@ pub fn with_assets(files: &Value, images: &Value) -> Documents {
 }
 
 /// The file asset that CDK writes for the stack's own template.
-pub fn own_template() -> Value {
+pub(crate) fn own_template() -> Value {
     json!({"source": {"path": "t.json", "packaging": "file"}, "destinations": {}})
 }
 
@@ -227,7 +227,7 @@ pub fn linked(folder: &str, stacks: &[&str]) -> (Documents, Value) {
 }
 
 /// An assembly with one manifest whose stacks are described as for [`linked`].
-pub fn linked_app(stacks: &[&str]) -> Documents {
+pub(crate) fn linked_app(stacks: &[&str]) -> Documents {
     let (documents, artifacts) = linked("", stacks);
     documents.with("manifest.json", &manifest(&artifacts))
 }

@@ -1,4 +1,4 @@
-//! This module lists the files that a stack needs published, and where (requirement A6).
+//! Lists the files that a stack needs published, and where (requirement A6).
 //!
 //! The list of a stack is complete, even if another stack of the run has the same asset. Stacks are deployed
 //! in parallel, and each of them needs its assets first. A list has one entry for each destination, not
@@ -51,29 +51,21 @@ pub fn collect(
 ) -> Result<Vec<File>> {
     let mut files = Vec::new();
     let mut errors = Vec::new();
+
     for manifest in manifests {
         for (id, file) in &manifest.files {
             let (path, packaging) = match &file.source {
                 FileSource::Path { path, .. } if templates.contains(path) => continue,
                 FileSource::Path { path, packaging } => (path, *packaging),
                 FileSource::Executable(_) => {
-                    let name = file.display_name.as_deref().unwrap_or(id);
-                    errors.push(
-                        Error::new(
-                            Code::UnsupportedAsset,
-                            format!(
-                                "the file `{name}` would be created by a command during publishing, and cdkd \
-                                 does not run such commands"
-                            ),
-                        )
-                        .hint("have the app write the file during synthesis, so that it is in `cdk.out`")
-                        .detail("asset", name),
-                    );
+                    errors.push(created_by_command(file.display_name.as_deref().unwrap_or(id)));
                     continue;
                 }
             };
-            for to in file.destinations.values() {
-                let (bucket, key) = address(&to.bucket, &to.key, to.access.region.as_deref());
+
+            for destination in file.destinations.values() {
+                let (bucket, key) =
+                    address(&destination.bucket, &destination.key, destination.access.region.as_deref());
                 files.push(File {
                     id: id.clone(),
                     name: file.display_name.clone().unwrap_or_else(|| path.clone()),
@@ -81,13 +73,30 @@ pub fn collect(
                     packaging,
                     bucket,
                     key,
-                    role_account: to.access.role.as_deref().and_then(account_of_role).map(str::to_owned),
+                    role_account: destination
+                        .access
+                        .role
+                        .as_deref()
+                        .and_then(account_of_role)
+                        .map(str::to_owned),
                 });
             }
         }
     }
+
     let place = TemplateLocation::stack(stack);
-    Error::all(errors).and_then(|()| merge(files)).map_err(|error| error.place(&place))
+    Error::all(errors).map_err(|error| error.place(&place))?;
+    merge(files).map_err(|error| error.place(&place))
+}
+
+fn created_by_command(name: &str) -> Error {
+    let message = format!(
+        "the file `{name}` would be created by a command during publishing, and cdkd does not run such commands"
+    );
+
+    Error::new(Code::UnsupportedAsset, message)
+        .hint("have the app write the file during synthesis, so that it is in `cdk.out`")
+        .detail("asset", name)
 }
 
 /// Removes files that have the same destination as an earlier one. The files may belong to several stacks.
@@ -97,26 +106,22 @@ pub fn collect(
 pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
     let mut kept: Vec<File> = Vec::new();
     let mut positions: BTreeMap<(String, String), usize> = BTreeMap::new();
+
     for file in files {
         let position = positions.entry((file.bucket.clone(), file.key.clone())).or_insert(kept.len());
-        match kept.get(*position) {
-            None => kept.push(file),
-            Some(earlier_file)
-                if (&earlier_file.path, earlier_file.packaging) == (&file.path, file.packaging) => {}
-            Some(_) if is_content_addressed(&file.key) => {}
-            Some(other) => {
-                return Err(Error::new(
-                    Code::InvalidAssembly,
-                    format!(
-                        "`{}` and `{}` are both to be published as `{}` in bucket `{}`",
-                        other.name, file.name, file.key, file.bucket
-                    ),
-                )
-                .hint(
-                    "give one of them another object key, or leave the key out, so that CDK uses a hash of \
-                     the content",
-                ));
-            }
+        let Some(earlier) = kept.get(*position) else {
+            kept.push(file);
+            continue;
+        };
+
+        let has_same_source = earlier.path == file.path && earlier.packaging == file.packaging;
+        if !has_same_source && !is_content_addressed(&file.key) {
+            let message = format!(
+                "`{}` and `{}` are both to be published as `{}` in bucket `{}`",
+                earlier.name, file.name, file.key, file.bucket
+            );
+            let hint = "give one of them another object key, or leave the key out, so that CDK uses a hash of the content";
+            return Err(Error::new(Code::InvalidAssembly, message).hint(hint));
         }
     }
     Ok(kept)
@@ -165,10 +170,14 @@ pub fn denied(to: Destination<'_>, permission: &str, said: &str, account: &str) 
         .split_once("not authorized to perform: ")
         .and_then(|(_, rest)| rest.split_whitespace().next())
         .map_or(permission, |named_permission| named_permission.trim_end_matches('.'));
+
     let Destination { asset, key, kind, storage, .. } = to;
+
+    // The name of the storage or the role in the manifest may show that the destination is in another account.
     let other_account = accounts_in(storage)
         .find(|other| *other != account)
         .or_else(|| to.role_account.filter(|other| *other != account));
+
     let (why, hint) = match other_account {
         Some(other) => (
             format!(
@@ -188,6 +197,7 @@ pub fn denied(to: Destination<'_>, permission: &str, said: &str, account: &str) 
             ),
         ),
     };
+
     Error::new(
         Code::AccessDenied,
         format!(

@@ -95,7 +95,7 @@ enum Compression {
 }
 
 impl Compression {
-    fn of(beginning: &[u8]) -> Self {
+    fn detect(beginning: &[u8]) -> Self {
         match beginning {
             [0x1f, 0x8b, ..] => Self::Gzip,
             [0x28, 0xb5, 0x2f, 0xfd] => Self::Zstandard,
@@ -148,7 +148,7 @@ impl Scan {
                     Next::Document(name, content, bytes.to_vec())
                 } else {
                     let next = Next::Header(end(&content));
-                    let compression = Compression::of(bytes);
+                    let compression = Compression::detect(bytes);
                     self.insert(name, Entry::File(ArchivedFile { content, compression, document: None }))?;
                     next
                 }

@@ -15,7 +15,7 @@ use crate::secrets::reference::Reference;
 
 /// The names of all build secrets begin like this. The image builder may read no others, because every `Dockerfile` of an
 /// app could ask for them.
-pub const SECRET_PREFIX: &str = "cdkd-build/";
+pub(crate) const SECRET_PREFIX: &str = "cdkd-build/";
 
 /// The kind of caches that the image builder can use. Its role may not write to buckets of an app.
 const REMOTE_CACHE: &str = "registry";

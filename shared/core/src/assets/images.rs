@@ -79,7 +79,7 @@ pub fn collect_images(
 
 /// Removes images that have the same destination as an earlier one. The tag of an image asset is a hash of its source, so
 /// both are the same image.
-pub fn merge_images(images: impl IntoIterator<Item = Image>) -> Vec<Image> {
+pub(crate) fn merge_images(images: impl IntoIterator<Item = Image>) -> Vec<Image> {
     let mut published = BTreeSet::new();
     images.into_iter().filter(|image| published.insert((image.region.clone(), image.name.clone()))).collect()
 }

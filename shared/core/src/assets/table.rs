@@ -82,7 +82,7 @@ pub type Keys = Rc<BTreeSet<String>>;
 
 /// Returns the object keys and image tags of all assets in these manifests.
 pub fn keys<'m>(manifests: impl IntoIterator<Item = &'m AssetManifest>, here: DeployTarget<'_>) -> Keys {
-    let placeholders = Placeholders::of(here);
+    let placeholders = Placeholders::for_target(here);
     let keys = manifests.into_iter().flat_map(|manifest| {
         let files = manifest.files.values().flat_map(|asset| asset.destinations.values().map(|to| &to.key));
         let images = manifest.images.values().flat_map(|asset| asset.destinations.values().map(|to| &to.tag));
@@ -99,7 +99,7 @@ struct Placeholders {
 }
 
 impl Placeholders {
-    fn of(here: DeployTarget<'_>) -> Self {
+    fn for_target(here: DeployTarget<'_>) -> Self {
         Self { account: here.account.to_string(), region: here.region.clone() }
     }
 
@@ -153,7 +153,7 @@ impl AssetRedirections {
         here: DeployTarget<'_>,
         storage: Option<&Storage>,
     ) -> Self {
-        let placeholders = Placeholders::of(here);
+        let placeholders = Placeholders::for_target(here);
         let mut redirections: Vec<Redirection> = Vec::new();
         if let Some(storage) = storage {
             for (kind, from) in bootstrap_destinations(manifests, &placeholders) {
@@ -176,7 +176,7 @@ impl AssetRedirections {
 
     /// Whether the stack publishes an asset to storage that `cdk bootstrap` creates by default.
     pub fn is_needed(manifests: &[AssetManifest], here: DeployTarget<'_>) -> bool {
-        bootstrap_destinations(manifests, &Placeholders::of(here)).next().is_some()
+        bootstrap_destinations(manifests, &Placeholders::for_target(here)).next().is_some()
     }
 
     /// Whether the table redirects nothing.

@@ -34,7 +34,7 @@ pub enum StateObject {
 impl StateObject {
     /// Tells by its key what an object is. The prefix of the records does not matter, because several installations may
     /// share the bucket and the asset storage.
-    pub fn of(key: &str) -> Option<Self> {
+    pub fn from_key(key: &str) -> Option<Self> {
         if key.ends_with("/state.json")
             || key.starts_with("cdkd-templates/")
             || key.starts_with("cdkd-journal/")
@@ -173,7 +173,7 @@ mod tests {
             (READ, None),
         ];
         for (key, expected) in table {
-            assert_eq!(StateObject::of(key), expected, "{key}");
+            assert_eq!(StateObject::from_key(key), expected, "{key}");
         }
     }
 

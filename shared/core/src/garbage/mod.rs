@@ -155,7 +155,10 @@ mod tests {
             (asset(&format!("{a}.zip"), &[], 40 * DAY), Some(Reason::InUse)),
             (asset(&format!("{b}.zip"), &[], 40 * DAY), None),
             (asset(&format!("{b}.zip"), &[], 30 * DAY), None),
-            (asset(&format!("{b}.zip"), &[], 30 * DAY - Duration::from_millis(1)), Some(Reason::Young)),
+            (
+                asset(&format!("{b}.zip"), &[], (30 * DAY).checked_sub(Duration::from_millis(1)).unwrap()),
+                Some(Reason::Young),
+            ),
             // The clock of S3 may be ahead.
             (
                 StoredAsset {

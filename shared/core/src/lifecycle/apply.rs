@@ -85,7 +85,7 @@ impl<'d> Deploy<'d> {
             adoption: options.adoption,
             restoration: options.restoration,
             goes_back: options.restoration.is_some() || is_published,
-            run: execution_name(&options.execution),
+            run: execution_name(options.execution),
         })
     }
 
@@ -128,7 +128,7 @@ impl<'d> Deploy<'d> {
         let mut replacement_was_denied = false;
         let mut refused_update = None;
         if let Some(error) = earlier_failure {
-            match Fault::of(&error) {
+            match Fault::from_error(&error) {
                 Fault::ReplacementDenied => replacement_was_denied = true,
                 Fault::NotUpdatable => refused_update = Some(error),
                 _ => {
@@ -280,7 +280,7 @@ impl<'d> Deploy<'d> {
         };
 
         // Only the refusal has shown that the provider needs a replacement.
-        if target.may_be_imported && Fault::of(&error) == Fault::ReplacementDenied {
+        if target.may_be_imported && Fault::from_error(&error) == Fault::ReplacementDenied {
             let state = engine.resource(target.address).unwrap_or_else(|| state.clone());
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
         }
@@ -301,7 +301,7 @@ impl<'d> Deploy<'d> {
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.before(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();
-        if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(state, target) {
+        if Fault::from_error(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(state, target) {
             return self.fail_update(target, state, error).await;
         }
 
@@ -456,7 +456,7 @@ impl<'d> Deploy<'d> {
             .evaluate(|known| Ok((self.tree.properties(address, known)?, self.tree.tags(&path, known)?)))
             .await?;
 
-        let has_remained = step.before.as_ref().is_some_and(|state| Address::of(state).is_some());
+        let has_remained = step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
         let remains = self.adoption.is_some() || has_remained && step.operation != Operation::Replace;
         stack_plan::check_service_only(&resource.type_name, &node, remains)
             .map_err(|error| error.place(&place))?;
@@ -474,7 +474,7 @@ impl<'d> Deploy<'d> {
         schema::coerce(&schema, &mut body);
 
         Ok(Some(Target {
-            address: address,
+            address,
             by_type,
             schema,
             desired: placeholders.stored(&body),

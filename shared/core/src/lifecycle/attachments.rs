@@ -63,7 +63,7 @@ impl Engine<'_> {
             return None;
         }
         let own = RecordedResource::live(target.address, state);
-        let wanted = Described::of(target.type_name(), target.desired.clone())?;
+        let wanted = Described::from_properties(target.type_name(), target.desired.clone())?;
         (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
     }
 
@@ -313,7 +313,7 @@ impl Engine<'_> {
         let request =
             Request { operation, type_name, part: part.into(), identifier, body, placeholders, ..request };
         match self.call(request, None).await {
-            Err(error) if Fault::of(&error) == Fault::NotFound => Ok(None),
+            Err(error) if Fault::from_error(&error) == Fault::NotFound => Ok(None),
             end => end.map(Some),
         }
     }

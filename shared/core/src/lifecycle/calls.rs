@@ -27,14 +27,14 @@ use crate::stack_plan::identity::ResourceIdentity;
 use crate::state::{Change, ResourceState};
 
 /// How often a read is repeated if it is throttled or not answered.
-const READS: u32 = 8;
+const MAX_READ_TRIES: u32 = 8;
 /// The time between two polls of whether AWS has finished a resource.
-const NEXT_POLL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A call while its machine runs.
-struct Running {
+struct RunningCall {
     provider: ProviderKind,
-    /// See [`Sent::state`].
+    /// The resource state that the call changes. For a create, it is the one that goes on record.
     state: Option<ResourceState>,
     /// The entries of this call, which say whether it is open.
     journal: Journal,
@@ -63,8 +63,7 @@ impl Engine<'_> {
         ))
     }
 
-    /// Makes a call and follows it until it ends or the time budget is spent. `state` is that of
-    /// [`Sent::state`].
+    /// Makes a call and follows it until it ends or the time budget is spent. `state` is the resource state that the call changes.
     pub(super) fn call<'a>(
         &'a self,
         request: Request,
@@ -87,10 +86,12 @@ impl Engine<'_> {
             {
                 return Ok(End::Unfinished);
             }
+
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
             let gives_permissions = stack_plan::gives_permissions(&request.type_name);
-            let running = Running {
+
+            let running = RunningCall {
                 provider,
                 state: state.cloned(),
                 journal: Journal::default(),
@@ -98,6 +99,7 @@ impl Engine<'_> {
                 diagnosis: Vec::new(),
             };
             let end = self.drive(Call::new(self.budget(), request), running).await;
+
             if gives_permissions {
                 self.permissions_changed.set(self.host.now());
             }
@@ -105,33 +107,34 @@ impl Engine<'_> {
         })
     }
 
-    /// Asks for a create on which AWS still worked when its run ended (requirement P31).
+    /// Asks whether AWS has finished a resource that went on record while AWS still worked on it (requirement P31).
     pub(super) async fn stabilization(&self, request_token: &str) -> Result<Stabilization> {
         Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
     }
 
-    /// Asks until such a create has ended. Returns [`Stabilization::No`] if the time budget is spent first.
+    /// Polls until AWS has finished such a resource. Returns [`Stabilization::No`] if the time budget is spent first.
     pub(super) async fn wait_for_stabilization(&self, request_token: &str) -> Result<Stabilization> {
         loop {
             let stabilization = self.stabilization(request_token).await?;
             if stabilization != Stabilization::No || self.is_late() {
                 return Ok(stabilization);
             }
-            self.pause(NEXT_POLL, false).await;
+            self.pause(POLL_INTERVAL, false).await;
         }
     }
 
-    /// Recovers the calls that an earlier invocation or run left open for a logical id. With `may_fail`, it
+    /// Finds out the outcome of the calls for an address that an earlier invocation or run has left open. With `may_fail`, this
     /// fails if one of them has failed for good.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
         let is_own = |intent: &Intent| intent.address == address;
-        let identities = self
-            .open
-            .borrow()
-            .iter()
-            .filter(|open| is_own(&open.intent))
-            .flat_map(|open| self.touched(&open.intent))
-            .collect();
+
+        let mut identities = BTreeSet::new();
+        for open in self.open.borrow().iter() {
+            if is_own(&open.intent) {
+                identities.extend(self.identities_changed_by(&open.intent));
+            }
+        }
+
         let _locked = self.lock(&identities).await;
         self.recover_calls_where(&is_own, may_fail).await
     }
@@ -141,64 +144,78 @@ impl Engine<'_> {
     pub(super) async fn take(&self, identities: &BTreeSet<ResourceIdentity>) -> Result<Option<Locked>> {
         let mut identities = identities.clone();
         let mut locked = Locked::new();
+
         while !identities.is_empty() {
             locked = self.lock(&identities).await;
+
             // An open call may also change other physical resources, and whoever recovers it needs them all.
-            let touched: Vec<_> = self
-                .open
-                .borrow()
-                .iter()
-                .map(|open| self.touched(&open.intent))
-                .filter(|claimed| !claimed.is_disjoint(&identities))
-                .collect();
-            if touched.iter().all(|claimed| claimed.is_subset(&identities)) {
+            let mut needed = identities.clone();
+            for open in self.open.borrow().iter() {
+                let changed = self.identities_changed_by(&open.intent);
+                if !changed.is_disjoint(&identities) {
+                    needed.extend(changed);
+                }
+            }
+            if needed.len() == identities.len() {
                 break;
             }
-            identities.extend(touched.into_iter().flatten());
+
             // The next round locks the larger set. It would wait for itself if these locks were still held.
+            identities = needed;
             locked.clear();
         }
-        let concerns =
-            |intent: &Intent| !identities.is_empty() && !self.touched(intent).is_disjoint(&identities);
+
+        let concerns = |intent: &Intent| {
+            !identities.is_empty() && !self.identities_changed_by(intent).is_disjoint(&identities)
+        };
         let end = self.recover_calls_where(&concerns, false).await?;
         Ok((end == End::Done).then_some(locked))
     }
 
     /// Returns the physical resources that a call may change.
-    fn touched(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
-        let states =
-            intent.then.iter().filter_map(Change::resource).flat_map(|(id, state)| concerned(id, state));
-        states.chain(self.identities_of(&intent.address)).collect()
+    fn identities_changed_by(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
+        let mut identities = BTreeSet::new();
+        for (address, state) in intent.then.iter().filter_map(Change::resource) {
+            identities.extend(concerned(address, state));
+        }
+
+        identities.extend(self.identities_of(&intent.address));
+        identities
     }
 
+    /// Recovers, one after the other, the open calls that `is_meant` selects. The caller has locked their physical resources.
     async fn recover_calls_where(&self, is_meant: &dyn Fn(&Intent) -> bool, may_fail: bool) -> Result<End> {
         loop {
             let position = self.open.borrow().iter().position(|open| is_meant(&open.intent));
             let Some(position) = position else { return Ok(End::Done) };
             let mut open = self.open.borrow_mut().remove(position);
-            let state = self.subject(&open.intent);
+
+            let state = self.state_of_call(&open.intent);
             let provider = provider_of_open_call(&self.settings.routing, &mut open, state.as_ref());
+
             if let Err(error) = self.host.recall_secrets(&open.intent).await {
                 // The rollback has to know the call.
                 self.open.borrow_mut().push(open);
                 return Err(error);
             }
+
             self.host.provider(provider).resume(&open).await;
             let journal = Journal { open: vec![open.clone()], ..Journal::default() };
-            let running = Running {
+            let running = RunningCall {
                 provider,
                 state,
                 journal,
                 sent: Some(open.intent.id.clone()),
                 diagnosis: Vec::new(),
             };
-            let recover = if may_fail { Recover::of_same_run } else { Recover::new };
+
+            let recover = if may_fail { Recover::within_same_run } else { Recover::new };
             finish!(Box::pin(self.drive(recover(self.budget(), open), running)).await?);
         }
     }
 
-    /// Returns the [resource state](Sent::state) of a call that an earlier invocation has made.
-    fn subject(&self, intent: &Intent) -> Option<ResourceState> {
+    /// Returns the resource state that an open call changes. A call for one part of a resource has none.
+    fn state_of_call(&self, intent: &Intent) -> Option<ResourceState> {
         let named = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
             Change::Forget(pending) => Some(pending.state.clone()),
@@ -208,7 +225,8 @@ impl Engine<'_> {
         state.filter(|state| intent.part.is_empty() && state.type_name() == intent.type_name)
     }
 
-    async fn drive(&self, machine: impl Machine<Output = End>, mut running: Running) -> Result<End> {
+    /// Runs the machine of a call: carries out each effect that it asks for, and gives it the replies.
+    async fn drive(&self, machine: impl Machine<Output = End>, mut running: RunningCall) -> Result<End> {
         let mut next = machine.step(self.host.now(), Vec::new());
         loop {
             let (machine, effects) = match next {
@@ -222,6 +240,7 @@ impl Engine<'_> {
                     return end.map_err(|error| error.detail(DIAGNOSIS, running.diagnosis));
                 }
             };
+
             let mut replies = Vec::new();
             for effect in effects {
                 // Another invocation can take over a call that AWS has accepted, without sending it again.
@@ -236,6 +255,7 @@ impl Engine<'_> {
                     replies.push(Reply::Done);
                     continue;
                 }
+
                 let reply = self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed);
                 // The diagnosis is made at once, because the tasks of an ECS service are gone when the failed
                 // service is deleted.
@@ -246,13 +266,16 @@ impl Engine<'_> {
                     running.diagnosis =
                         self.host.provider(running.provider).diagnose(&open.intent, progress).await;
                 }
+
                 replies.push(reply);
             }
+
             next = machine.step(self.host.now(), replies);
         }
     }
 
-    async fn carry_out(&self, effect: Effect, running: &mut Running) -> Result<Reply> {
+    /// Carries out one effect of a machine. An error becomes a reply, so the machine decides what follows from it.
+    async fn carry_out(&self, effect: Effect, running: &mut RunningCall) -> Result<Reply> {
         let provider = self.host.provider(running.provider);
         let state = running.state.as_ref();
         match effect {
@@ -283,12 +306,10 @@ impl Engine<'_> {
                     Box::pin(self.discard(&RecordedResource::pending(left.address(), &left.state))).await?;
                 return Ok(Reply::Is(end.is_some()));
             }
-            Effect::Append(entries) => self.store(entries, running).await?,
+            Effect::Append(entries) => self.write_entries(entries, running).await?,
             Effect::Pause { duration, jitter } => self.pause(duration, jitter).await,
             Effect::WaitForTurn { type_name } => self.host.wait_for_turn(running.provider, &type_name).await,
-            Effect::Warn { address: logical_id, error, .. } => {
-                self.log.warn(&logical_id, error.message().to_owned())
-            }
+            Effect::Warn { address, error, .. } => self.log.warn(&address, error.message().to_owned()),
             _ => return Err(out_of_step()),
         }
         Ok(Reply::Done)
@@ -297,42 +318,46 @@ impl Engine<'_> {
     /// Sends a call. If a service refuses to repeat a create whose identifier only the lost response had, this looks
     /// for what the first try has made.
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
-        let Intent { address: logical_id, operation, type_name, identifier, .. } = call.intent;
-        let is_nameless = call.again
-            && !provider.has_client_tokens()
-            && *operation == Operation::Create
-            && identifier.is_none();
+        let Intent { address, operation, type_name, identifier, .. } = call.intent;
         let refused = match self.host.provider(provider).send(call).await? {
-            Err(refused)
-                if is_nameless
-                    && !refused.may_pass()
-                    && Fault::of_code(&refused.code) != Fault::AlreadyExists =>
-            {
-                refused
-            }
-            response => return Ok(response),
+            Ok(progress) => return Ok(Ok(progress)),
+            Err(refused) => refused,
         };
-        if !services::has_existence_check(type_name) {
-            let mark = mark(&call.intent.client_token);
-            self.log.warn(logical_id, format!("an unconfirmed create of `{logical_id}` may have left a resource with the tag `cdkd:token={mark}`"));
+
+        // Only a repeated create without a client token and without a known identifier can have left something unnoticed.
+        let is_blind_repeat = call.again
+            && *operation == Operation::Create
+            && !provider.has_client_tokens()
+            && identifier.is_none();
+        if !is_blind_repeat || refused.may_pass() || Fault::from_code(&refused.code) == Fault::AlreadyExists {
             return Ok(Err(refused));
         }
+
+        if !services::has_existence_check(type_name) {
+            let mark = mark(&call.intent.client_token);
+            self.log.warn(address, format!("an unconfirmed create of `{address}` may have left a resource with the tag `cdkd:token={mark}`"));
+            return Ok(Err(refused));
+        }
+
         let identifier = self.find_existing(type_name, &call.states()?.desired).await?;
         let status = Status::Failed { code: refused.code, message: refused.message };
         Ok(Ok(Progress { request_token: String::new(), status, identifier, model: None, retry_after: None }))
     }
 
-    async fn store(&self, mut entries: Vec<Entry>, running: &mut Running) -> Result<()> {
+    /// Writes entries of a call to the journal, and updates the call's own copy of it.
+    async fn write_entries(&self, mut entries: Vec<Entry>, running: &mut RunningCall) -> Result<()> {
         if !Safeguard::UndoFailedUpdates.is_on() {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
-        // The store goes before the outcome is written, because nobody would know of it afterwards.
+
+        // The stored attributes of a deleted resource go before the outcome is written, because nobody would know of them afterwards.
         if let Some(Entry::Outcome { outcome: Outcome::Done { .. }, .. }) = entries.first()
             && running.journal.open.first().is_some_and(|open| open.intent.operation == Operation::Delete)
             && let Some(state) = &running.state
         {
             self.delete_attribute_store(state).await?;
         }
+
         // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
         // gets the same response.
         if matches!(entries[..], [Entry::Accepted { .. }]) && !running.provider.needs_stored_tokens() {
@@ -340,12 +365,14 @@ impl Engine<'_> {
         } else {
             self.append(entries.clone()).await?;
         }
+
         if let (Some(Entry::Outcome { outcome, .. }), Some(open)) =
             (entries.first(), running.journal.open.first())
         {
             self.note_refused_patch(&open.intent, outcome);
             self.host.provider(running.provider).forget(&open.intent).await;
         }
+
         for entry in entries.into_iter().filter(|entry| !matches!(entry, Entry::Change(_))) {
             running.journal.take(entry);
         }
@@ -358,7 +385,9 @@ impl Engine<'_> {
         loop {
             tries += 1;
             match read().await {
-                Err(refused) if refused.may_pass() && tries < READS => self.pause(backoff(tries), true).await,
+                Err(refused) if refused.may_pass() && tries < MAX_READ_TRIES => {
+                    self.pause(backoff(tries), true).await;
+                }
                 response => return response.map_err(|refused| refused.error),
             }
         }

@@ -53,76 +53,128 @@ impl Deploy<'_> {
         old: Option<&ResourceState>,
     ) -> Result<End> {
         let engine = self.engine;
-        let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
-        // In a rollback, a resource may just have moved back from this id, and the earlier deploy may have
-        // had another one there.
+
+        // In a rollback, a resource may just have moved back from this id, and the earlier deploy may have had another one there.
         let is_displaced = |state: &ResourceState| {
             state.destination().is_some()
                 && self.restoration.is_some_and(|restoration| !restoration.has(target.address, state))
         };
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
-        let is_outdated = |state: &ResourceState| {
+
+        // An earlier resource that still waits for its delete is used again, if it fits.
+        let is_unfit = |state: &ResourceState| {
             step.is_forced()
                 || self.is_outdated(target, state)
                 || is_displaced(state)
                 || self.plan.spared_leftovers.has(target.address, state)
         };
-        if let Some(earlier) = engine.revivable(target, &is_outdated).await? {
+        if let Some(earlier) = engine.revivable(target, &is_unfit).await? {
             return engine.take_back(target, earlier, old).await;
         }
 
-        let steps = self.plan.steps().filter(|step| step.address == target.address);
-        let planned = steps.filter_map(|step| step.before.clone());
-        // The remnant of a part has another type, and was never the resource of this logical id.
-        let counts = |recorded: &RecordedResource| {
-            recorded.remnant().is_none() || recorded.state.type_name() == target.type_name()
+        let (state, name) = self.new_resource(step, target, old)?;
+        let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
+        let refusal = match engine.create(target, state, name, later).await {
+            Ok(end) => return Ok(end),
+            Err(refusal) => refusal,
         };
-        let recorded =
-            engine.resources_of(target.address).into_iter().filter(counts).map(|recorded| recorded.state);
-        // The plan counts too, because an old resource that was deleted first is no longer on record.
-        let generation = recorded.chain(planned).map(|state| state.generation() + 1).max().unwrap_or(0);
+
+        // Lambda refuses a version that equals the last one. If the stack has retained that, it takes it back.
+        match Box::pin(self.retained_version(target, &refusal)).await? {
+            Some(version) => Box::pin(engine.take_back(target, version, old)).await,
+            None => Err(refusal),
+        }
+    }
+
+    /// Returns the state with which a new resource goes on record, and its name if cdkd has to choose one.
+    fn new_resource(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        old: Option<&ResourceState>,
+    ) -> Result<(ResourceState, Option<Name>)> {
+        let engine = self.engine;
+        let nonce = &engine.settings.budget.nonce;
+        let generation = self.next_generation(target);
         let (path, logical_id) = target.address.parts();
         let stack = self.tree.stack(&path)?;
+
         let seed = NameSeed {
             account: &engine.settings.routing.account,
             region: &stack.key.region,
             stack: &stack.key.stack,
-            salt: if Safeguard::FreshNames.is_on() { &engine.settings.budget.nonce } else { "" },
+            salt: if Safeguard::FreshNames.is_on() { nonce } else { "" },
             logical_id: &logical_id.parse()?,
             generation,
         };
-        let deleted =
-            step.before.as_ref().filter(|state| old.is_none() && state.type_name() == target.type_name());
-        let former = deleted.and_then(ResourceState::generated_name).or_else(|| {
-            if generation != 0 {
-                return None;
-            }
-            let deploy = engine.record().deploy()?;
-            deploy.former_names.get(target.address)?.get(target.type_name().as_str()).and_then(json::scalar)
-        });
+        let former_name = self.former_name(step, target, old, generation == 0);
         let name = schema::physical_name(&target.schema, &seed, &target.desired)
-            .map(|(_, new)| former.map_or(Name::New(new), Name::Former));
+            .map(|(_, new_name)| former_name.map_or(Name::New(new_name), Name::Former));
+
         let mut state = target.after(&ResourceState::new(target.type_name(), ""));
         state.set_generation(generation);
+
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
-        let mark = || digest(&json!([engine.settings.budget.nonce, stack.key.stack, logical_id, generation]));
-        let mark = (!target.by_type.can_import()).then(mark);
+
+        let mark = if target.by_type.can_import() {
+            None
+        } else {
+            Some(digest(&json!([nonce, stack.key.stack, logical_id, generation])))
+        };
         state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
+
         self.note_sources(target, &mut state);
         engine.outrank_deployments(&mut state);
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             state.set_physical_id(PhysicalId::borrowed(&physical_id));
         }
+        Ok((state, name))
+    }
 
-        let refusal = match engine.create(target, state, name, later).await {
-            Err(refusal) => refusal,
-            end => return end,
-        };
-        match Box::pin(self.retained_version(target, &refusal)).await? {
-            Some(version) => Box::pin(engine.take_back(target, version, old)).await,
-            None => Err(refusal),
+    /// Returns the generation of the next resource of a logical id. The first one has 0, and each successor one more.
+    fn next_generation(&self, target: &Target<'_>) -> u64 {
+        let mut next = 0;
+
+        for recorded in self.engine.resources_of(target.address) {
+            // The remnant of a part has another type, and was never the resource of this logical id.
+            if recorded.remnant().is_none() || recorded.state.type_name() == target.type_name() {
+                next = next.max(recorded.state.generation() + 1);
+            }
         }
+
+        // The plan counts too, because an old resource that was deleted first is no longer on record.
+        for step in self.plan.steps().filter(|step| step.address == target.address) {
+            if let Some(before) = &step.before {
+                next = next.max(before.generation() + 1);
+            }
+        }
+        next
+    }
+
+    /// Returns the generated name of the resource that a logical id has had, if that resource is gone.
+    fn former_name(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        old: Option<&ResourceState>,
+        is_first: bool,
+    ) -> Option<String> {
+        // This run has deleted it, or has found that it is gone.
+        if old.is_none()
+            && let Some(before) = &step.before
+            && before.type_name() == target.type_name()
+            && let Some(name) = before.generated_name()
+        {
+            return Some(name);
+        }
+
+        // An earlier run has taken it off the record, and has noted its name.
+        if !is_first {
+            return None;
+        }
+        let deploy = self.engine.record().deploy()?;
+        deploy.former_names.get(target.address)?.get(target.type_name().as_str()).and_then(json::scalar)
     }
 }
 
@@ -135,6 +187,7 @@ impl Engine<'_> {
         name: Option<Name>,
         later: Vec<Change>,
     ) -> Result<End> {
+        // Some types are made of several parts in AWS, and others are a setting that several resources share.
         if target.by_type.has_parts() {
             state.set_parts(Vec::new());
             return self.write_parts(target, &state, later).await;
@@ -142,16 +195,19 @@ impl Engine<'_> {
         if let Some(shared) = self.shared(target, &state) {
             return self.write_whole(target, &state, &shared, later).await;
         }
+
         let mut request = Request {
             wait: target.wait,
             ..target.request(Operation::Create, target.body.clone(), Vec::new())
         };
         let provider = self.provider_for(&request, None);
+
         // This says in which form the physical id is on record.
         state.set_provisioned_by(provider.provisioned_by());
         if provider.takes_all_properties() {
             return self.ask_handler(target, None, state, later).await;
         }
+
         // CloudFormation names a resource itself, and replaces it if its template has another name later.
         let mut new_ids = target.new_ids.clone();
         if let Some(naming) = &target.schema.name
@@ -165,6 +221,7 @@ impl Engine<'_> {
                 new_ids.push(text.into());
             }
         }
+
         request.then = [vec![put(target.address, state.clone())], later].concat();
         self.send_create(request, &new_ids, &state).await
     }
@@ -178,8 +235,11 @@ impl Engine<'_> {
         state: &ResourceState,
     ) -> Result<End> {
         let provider = self.provider_for(&request, None);
-        let wanted = Described::of(&request.type_name, request.placeholders.stored(&request.body));
+        let wanted =
+            Described::from_properties(&request.type_name, request.placeholders.stored(&request.body));
         finish!(Box::pin(self.make_room(&request, wanted.as_ref())).await?);
+
+        // A create must not overwrite a resource, or collide with one. If none exists, a failed create may delete what has this name.
         if !provider.is_opaque()
             && let Some(wanted) = wanted
         {
@@ -193,6 +253,7 @@ impl Engine<'_> {
             }
             request.identifier = wanted.identifier;
         }
+
         // AWS may make the identifier of a parent's name, as for the alias of a function.
         if request.unused_name.is_none() {
             request.unused_name = new_ids
@@ -201,10 +262,13 @@ impl Engine<'_> {
                 .find(|id| strings(&request.body).any(|text| text == *id))
                 .cloned();
         }
+
+        // Some services answer a create with a resource that exists, so the call has to know which one that would be.
         if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
             request.latest = self.find_existing(&request.type_name, &properties).await?;
         }
+
         let is_whole = request.part.is_empty();
         self.call(request, is_whole.then_some(state)).await
     }
@@ -215,6 +279,7 @@ impl Engine<'_> {
             Some(wanted) => identity::identities(&left.address, &left.state).contains(&wanted.identity),
             None => left.address == request.address && left.state.type_name() == request.type_name,
         };
+
         let mut remnants = self.waiting();
         remnants.retain(|left| {
             left.remnant().is_some() && stack_plan::is_deleted(&left.state) && is_in_the_way(left)
@@ -240,16 +305,19 @@ impl Engine<'_> {
     /// been deployed. Nobody else knows them.
     fn unpublished_ids(&self, state: &ResourceState) -> Vec<PhysicalId> {
         let record = self.record();
-        let is_unpublished = |parent: &&ResourceState| {
-            matches!(parent.origin(), Some(Origin::Create { .. }))
-                && parent.former_stack().is_none()
-                && has_generated_id(parent)
-        };
         if !record.is_new() {
             return Vec::new();
         }
-        let parents = state.depends_on().filter_map(|id| record.view(id));
-        parents.filter(is_unpublished).map(|parent| parent.id().to_owned()).collect()
+
+        let mut ids = Vec::new();
+        for parent in state.depends_on().filter_map(|address| record.view(address)) {
+            let is_created_here =
+                matches!(parent.origin(), Some(Origin::Create { .. })) && parent.former_stack().is_none();
+            if is_created_here && has_generated_id(parent) {
+                ids.push(parent.id().clone());
+            }
+        }
+        ids
     }
 
     /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or
@@ -264,13 +332,16 @@ impl Engine<'_> {
         let Described { identity, type_name, identifier, properties } = wanted;
         let schema = schema::lookup(type_name).unwrap_or_default();
         let overwrites = services::has_existence_check(type_name);
+
         if !Safeguard::CheckBeforeCreate.is_on() {
             return Ok(false);
         }
+
         // Two stacks could both find nothing, and no mark would tell later who owns the resource.
         if (overwrites || !can_be_marked(&schema)) && !self.host.claim(identity, overwrites).await? {
-            return Err(self.taken(address, identity, "another stack is creating it"));
+            return Err(self.name_is_taken(address, identity, "another stack is creating it"));
         }
+
         let exists = if overwrites {
             self.find_existing(type_name, properties).await?.is_some()
         } else if provider.refuses_duplicates()
@@ -282,9 +353,10 @@ impl Engine<'_> {
         } else {
             return Ok(false);
         };
+
         // A setting of an account or of another resource can always be read. Only its handler knows whether it is taken.
         if exists && (overwrites || schema.name.is_some()) {
-            return Err(self.taken(address, identity, "it already exists"));
+            return Err(self.name_is_taken(address, identity, "it already exists"));
         }
         Ok(!exists)
     }
@@ -298,7 +370,8 @@ impl Engine<'_> {
         self.ask(|| self.host.provider(ProviderKind::Service).find_existing(type_name, properties)).await
     }
 
-    fn taken(&self, address: &ResourceAddress, identity: &ResourceIdentity, why: &str) -> Error {
+    /// Returns the error for a create whose name somebody else has.
+    fn name_is_taken(&self, address: &ResourceAddress, identity: &ResourceIdentity, why: &str) -> Error {
         let message = format!("`{}` is taken: {why}", identity.name);
         failed_call(
             self.key(),

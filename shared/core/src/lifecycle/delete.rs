@@ -24,12 +24,12 @@ use crate::template::DeletionPolicy;
 
 impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
-    pub fn to_delete(step: &Step) -> Option<Self> {
+    pub(crate) fn to_delete(step: &Step) -> Option<Self> {
         Some(Self { is_pending: step.id != step.address, ..Self::live(&step.address, step.before.as_ref()?) })
     }
 
     /// Returns what is known of a resource that no deploy has ever put to use.
-    pub fn remnant(&self) -> Option<Remnant> {
+    pub(crate) fn remnant(&self) -> Option<Remnant> {
         if self.is_pending { Remnant::of(&self.state) } else { None }
     }
 }
@@ -335,7 +335,7 @@ impl Engine<'_> {
         {
             match self.call(direct(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.
-                Err(error) if matches!(Fault::of(&error), Fault::NotUpdatable | Fault::NotFound) => {}
+                Err(error) if matches!(Fault::from_error(&error), Fault::NotUpdatable | Fault::NotFound) => {}
                 end => finish!(end?),
             }
         }

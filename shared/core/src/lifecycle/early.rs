@@ -33,12 +33,12 @@ impl Interrupt {
         Self { sender: RefCell::new(Some(sender)), receiver: receiver.shared() }
     }
 
-    pub fn has_come(&self) -> bool {
+    pub(crate) fn has_come(&self) -> bool {
         self.sender.borrow().is_none()
     }
 
     /// Waits for the end of a pause or for the interrupt, whichever comes first.
-    pub async fn cut_short(&self, pause: impl Future<Output = ()>) {
+    pub(crate) async fn cut_short(&self, pause: impl Future<Output = ()>) {
         future::select(self.receiver.clone(), pin!(pause)).await;
     }
 }

@@ -85,7 +85,7 @@ impl RecordedResource {
     }
 
     /// Returns the changes that put another version of the resource state in its place.
-    pub fn becomes(&self, state: ResourceState) -> Vec<Change> {
+    pub(crate) fn becomes(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
             [self.leaves(), vec![Change::Later(pending(&self.address, &state))]].concat()
         } else {

@@ -100,7 +100,7 @@ impl Deploy<'_> {
         for id in snapshots::outdated(&after).filter(|id| !outdated_before.contains(id)) {
             let Some(mut snapshot) = after.resource(id) else { continue };
             let needs = snapshot.dependency_list();
-            if let Some(capture) = Capture::of(&snapshot, &needs) {
+            if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
                 capture.note(&mut snapshot, &after, &|id| stack_plan::is_wanted_in(self.tree, id));
                 changes.push(put(id, snapshot));
             }

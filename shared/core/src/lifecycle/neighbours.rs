@@ -54,7 +54,7 @@ impl Engine<'_> {
         for id in ids {
             finish!(self.recover_calls(&id, true).await?);
             if let Some(state) = self.resource(&id).filter(has_lost_setting) {
-                finish!(self.update(&Target::of_state(&id, &state)?, &state).await?);
+                finish!(self.update(&Target::from_state(&id, &state)?, &state).await?);
             }
         }
         Ok(End::Done)

@@ -29,41 +29,55 @@ use crate::value::Node;
 
 /// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
-    !unsure(record).is_empty()
+    !unconfirmed(record).is_empty()
 }
 
-fn unsure(record: &Record) -> BTreeSet<ResourceAddress> {
-    let is_unsure = |RecordedResource { state, is_pending, .. }: &RecordedResource| {
-        state.is_doubtful()
-            || !is_pending
-                && (state.stabilizing().is_some() || state.is_unfinished() && state.type_name() != NESTED)
-    };
-    let ids = all_recorded(record).into_iter().filter(is_unsure).map(|recorded| recorded.address);
-    ids.chain(left_by_failed_deploys(record)).collect()
+/// Returns the resources of which the record may not tell the truth, so that AWS has to be asked.
+fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
+    let mut addresses = left_by_failed_deploys(record);
+
+    for RecordedResource { address, state, is_pending, .. } in all_recorded(record) {
+        let is_half_created = state.is_unfinished() && state.type_name() != NESTED;
+        let was_in_progress = !is_pending && (state.stabilizing().is_some() || is_half_created);
+
+        if state.is_doubtful() || was_in_progress {
+            addresses.insert(address);
+        }
+    }
+    addresses
 }
 
 /// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
 fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
     let published = record.deploy().unwrap_or_default().resources;
+
     // A record of an earlier version of cdkd does not list them.
     if published.is_empty() && record.was_deployed() {
         return BTreeSet::new();
     }
+
     let is_retained = |address: &ResourceAddress| {
         record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
     };
-    let is_left = |(address, state): &(&ResourceAddress, &ResourceState)| {
-        !published.contains_key(*address)
-            && matches!(state.origin(), Some(Origin::Create { .. }))
-            && state.arrival().is_none()
-            && (is_retained(address) || address.ancestors().any(|stack| is_retained(&stack)))
-            && Earlier::Retained(state).can_be_read()
-    };
-    record.resource_states().filter(is_left).map(|(address, _)| address.to_owned()).collect()
+
+    let mut left = BTreeSet::new();
+    for (address, state) in record.resource_states() {
+        let is_created_here =
+            matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
+        if published.contains_key(address) || !is_created_here {
+            continue;
+        }
+
+        let stays = is_retained(address) || address.ancestors().any(|stack| is_retained(&stack));
+        if stays && Earlier::Retained(state).can_be_read() {
+            left.insert(address.clone());
+        }
+    }
+    left
 }
 
 impl Engine<'_> {
-    /// Recovers what earlier runs have left.
+    /// Finds out the outcome of the calls that earlier runs have left open, and corrects the record where it may be wrong.
     pub async fn recover(&self) -> Result<Worked> {
         let calls: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
         let planned = |intent: &Intent| PlannedStep {
@@ -72,20 +86,25 @@ impl Engine<'_> {
             physical_id: None,
         };
         self.log.plan(calls.iter().map(|intent| (intent.address.clone(), planned(intent))));
+
         for intent in &calls {
             self.drop_if_taken(intent).await?;
         }
+
         let left = left_by_failed_deploys(&self.record());
-        let mut ids = unsure(&self.record());
+        let mut ids = unconfirmed(&self.record());
         ids.extend(calls.iter().map(|intent| intent.address.clone()));
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
+        // Each address is a step of its own, which waits for no other.
         let end = self.run(OtherSteps::Stop, steps, async |id| {
             finish!(self.recover_calls(id, false).await?);
             let Some(_locked) = self.take(&self.identities_of(id)).await? else {
                 return Ok(StepEnd::Unfinished);
             };
+
             self.record_stabilization(id).await?;
             self.confirm_all(id).await?;
+
             let has_work = calls.iter().any(|intent| intent.address == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
             if !has_work {
@@ -94,8 +113,11 @@ impl Engine<'_> {
                 }
                 return Ok(StepEnd::Unchanged);
             }
+
+            // A resource whose create has failed half way is deleted, so that the plan creates it again.
             Ok(self.discard_unfinished(id).await?.did(Work::Recover))
         });
+
         Ok(Worked::from_end(end.await?, 0))
     }
 
@@ -117,12 +139,16 @@ impl Engine<'_> {
         {
             return Ok(());
         }
-        let wanted =
-            Described::of(&intent.type_name, Node::from_document(&intent.body)?.stored().unwrap_or_default());
+
+        let wanted = Described::from_properties(
+            &intent.type_name,
+            Node::from_document(&intent.body)?.stored().unwrap_or_default(),
+        );
         let Some(wanted) = wanted else { return Ok(()) };
         let Some(identifier) = self.find_existing(&wanted.type_name, &wanted.properties).await? else {
             return Ok(());
         };
+
         // One call writes an attachment, so this create has not made one with other properties.
         let live = if wanted.identity.is_attachment() {
             self.read(&ResourceState::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier)
@@ -130,9 +156,13 @@ impl Engine<'_> {
         } else {
             None
         };
-        let differs = live.zip(schema::lookup(&wanted.type_name)).is_some_and(|(live, schema)| {
-            !compare(&schema, &wanted.properties, None, &live).deployed.is_empty()
-        });
+        let differs = match (live, schema::lookup(&wanted.type_name)) {
+            (Some(live), Some(schema)) => {
+                !compare(&schema, &wanted.properties, None, &live).deployed.is_empty()
+            }
+            _ => false,
+        };
+
         if differs || self.other_owner(&wanted.identity, Reach::Estate).await?.is_some() {
             let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
             self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
@@ -163,25 +193,29 @@ impl Engine<'_> {
         if !state.is_doubtful() {
             return Ok(Some(state));
         }
+
         for physical in self.physical_resources(&recorded.address, &recorded.state) {
             // A remaining resource may exist although its stack has given it up.
             let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
-                && Address::of(&state).is_none();
+                && Address::from_state(&state).is_none();
             // What cannot be read counts as existing, because a resource has to stay on record until it is
             // deleted.
             let exists =
                 !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
+
             // The delete of a remnant without a proof looks for one, and names what it leaves.
             let is_unproven = recorded.remnant() == Some(Remnant::Unproven);
             if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
                 continue;
             }
+
             if !schema::is_expanded(state.type_name()) {
                 return self.change(recorded.leaves()).await.map(|_| None);
             }
             state.remove_part(&physical.identifier, &physical.type_name);
             state.set_incomplete(true);
         }
+
         state.set_doubtful(false);
         self.change(recorded.becomes(state.clone())).await?;
         Ok(Some(state))
@@ -193,6 +227,7 @@ impl Engine<'_> {
     async fn record_stabilization(&self, address: &ResourceAddress) -> Result<()> {
         let Some(mut state) = self.resource(address) else { return Ok(()) };
         let Some(token) = state.stabilizing() else { return Ok(()) };
+
         match self.stabilization(token).await? {
             Stabilization::No | Stabilization::Unknown => return Ok(()),
             Stabilization::Yes => {}
@@ -202,6 +237,7 @@ impl Engine<'_> {
                 state.set_unfinished();
             }
         }
+
         state.set_stabilizing(None);
         self.change(vec![put(address, state)]).await.map(drop)
     }
@@ -214,6 +250,7 @@ impl Engine<'_> {
         if !state.is_unfinished() || state.type_name() == NESTED || self.has_open_call(address) {
             return Ok(End::Done);
         }
+
         Remnant::Proven.note(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
         self.change(vec![remove, Change::Later(pending(address, &state))]).await?;

@@ -23,7 +23,7 @@ impl Engine<'_> {
         state: &ResourceState,
         operation: Operation,
     ) -> Result<Option<ResourceState>> {
-        let Some(address) = Address::of(state) else { return Ok(None) };
+        let Some(address) = Address::from_state(state) else { return Ok(None) };
         if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
             return Ok(None);
         }
@@ -39,7 +39,7 @@ impl Engine<'_> {
 
     /// Takes a resource out of its stack if it [remains only until it changes](remains_until_changed).
     pub(super) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
-        let Some(address) = Address::of(state).filter(|_| remains_until_changed(state)) else {
+        let Some(address) = Address::from_state(state).filter(|_| remains_until_changed(state)) else {
             return Ok(End::Done);
         };
         if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {

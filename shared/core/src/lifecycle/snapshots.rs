@@ -1,4 +1,5 @@
-//! Keeps versions and API deployments up to date with what they capture (requirement P36).
+//! Keeps snapshots up to date (requirement P36). A snapshot is a resource that captures the state of others, its sources: a version
+//! captures its Lambda function, and a deployment captures the methods of its API.
 
 use super::apply::Deploy;
 use super::engine::{Engine, put};
@@ -16,13 +17,14 @@ use crate::services::lambda_version::names_other_version;
 use crate::stack_plan::pins::Pins;
 use crate::stack_plan::snapshots::{Capture, has_leftovers, has_sources};
 use crate::stack_plan::{self, Operation, Plan, Step};
+use crate::state::Change;
 use crate::state::ResourceState;
 use crate::template::{StackTree, exported_resources};
 
 impl Deploy<'_> {
     /// Notes in the resource state of a snapshot what it captures now. Other resource states stay as they are.
     pub(super) fn note_sources(&self, target: &Target<'_>, state: &mut ResourceState) {
-        if let Some(capture) = Capture::of(state, &target.dependencies) {
+        if let Some(capture) = Capture::for_snapshot(state, &target.dependencies) {
             capture.note(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id));
         }
     }
@@ -30,36 +32,48 @@ impl Deploy<'_> {
     /// Gives snapshots the digests that they lack, before a step changes one of their sources. If the run dies after that step,
     /// the next plan still finds them outdated.
     pub(super) async fn complete_snapshots(&self) -> Result<()> {
-        let is_changed = |type_name: &&str| {
-            let mut steps = self.plan.applies.iter().filter(|step| step.type_name == *type_name);
-            steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
-        };
-        let changes: Vec<_> = {
-            let record = self.engine.record();
-            let complete = |(id, state): (&ResourceAddress, &ResourceState)| {
-                let sources = snapshot(state.type_name())?.sources;
-                // A source that is only removed has no step here, but its snapshot has one.
-                if !sources.iter().any(is_changed) && !is_changed(&state.type_name().as_str()) {
-                    return None;
-                }
-                let completed = Capture::of(state, self.needs.get(id)?)?.completed(state, &record)?;
-                Some(put(id, completed))
-            };
-            record.resource_states().filter_map(complete).collect()
-        };
+        let changes = self.missing_digests();
         if !changes.is_empty() {
             self.engine.change(changes).await?;
         }
         Ok(())
     }
 
+    /// Returns the changes that [`Self::complete_snapshots`] makes.
+    fn missing_digests(&self) -> Vec<Change> {
+        let record = self.engine.record();
+        let is_changed = |type_name: &str| {
+            let mut steps = self.plan.applies.iter().filter(|step| step.type_name == type_name);
+            steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
+        };
+
+        let mut changes = Vec::new();
+        for (address, state) in record.resource_states() {
+            let Some(facts) = snapshot(state.type_name()) else { continue };
+
+            // A source that is only removed has no step here, but its snapshot has one.
+            if !facts.sources.iter().any(|source| is_changed(source)) && !is_changed(state.type_name()) {
+                continue;
+            }
+
+            if let Some(dependencies) = self.needs.get(address)
+                && let Some(capture) = Capture::for_snapshot(state, dependencies)
+                && let Some(completed) = capture.completed(state, &record)
+            {
+                changes.push(put(address, completed));
+            }
+        }
+        changes
+    }
+
     /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
     pub(super) fn is_outdated(&self, target: &Target<'_>, state: &ResourceState) -> bool {
-        Capture::of(state, &target.dependencies).is_some_and(|capture| {
+        Capture::for_snapshot(state, &target.dependencies).is_some_and(|capture| {
             capture.differs(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id))
         })
     }
 
+    /// Whether a snapshot has to stay although it is outdated, because something else depends on this very one.
     fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
         pins.of(address, state, &[]).is_some()
@@ -72,18 +86,25 @@ impl Deploy<'_> {
         target: &Target<'_>,
         state: &ResourceState,
     ) -> Result<Option<StepEnd>> {
-        let is_planned = (step.operation == Operation::Replace || step.may_replace)
-            && has_sources(&step.type_name)
-            && step.before.as_ref().is_some_and(|old| old.is_same_resource(state));
-        let is_needed =
-            || step.is_forced() || self.is_outdated(target, state) && !self.is_pinned(&step.id, state);
-        if !is_planned || !is_needed() {
+        if !has_sources(&step.type_name) {
             return Ok(None);
         }
+
+        // A deploy may replace only the resource that its plan has named.
+        let may_replace = step.operation == Operation::Replace || step.may_replace;
+        if !may_replace || !step.before.as_ref().is_some_and(|planned| planned.is_same_resource(state)) {
+            return Ok(None);
+        }
+
+        let is_stale = || self.is_outdated(target, state) && !self.is_pinned(&step.id, state);
+        if !step.is_forced() && !is_stale() {
+            return Ok(None);
+        }
+
         match self.replace(step, target, state).await {
             // Lambda sees no difference from the last version. If that is another one, this one is still outdated.
             Err(error)
-                if Fault::of(&error) == Fault::AlreadyExists
+                if Fault::from_error(&error) == Fault::AlreadyExists
                     && !names_other_version(error.message(), state.id())
                     && target.required_change(state) == stack_plan::RequiredChange::Same =>
             {
@@ -105,15 +126,6 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
-        let deletes = || {
-            let mut deletes = stack_plan::deletes_in(tree, &self.record())?;
-            retired_exports::keep_as_planned(&mut deletes, plan);
-            plan.spared_leftovers.apply(&mut deletes);
-            if let Some(restoration) = options.restoration {
-                restoration.spare(&mut deletes);
-            }
-            Ok::<_, crate::Error>(deletes)
-        };
         // An earlier invocation may have made the deployment, and not yet given it to the stage.
         let is_of_api =
             |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
@@ -122,28 +134,51 @@ impl Engine<'_> {
         {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
-        let steps = deletes()?;
+
+        let steps = self.clean_up_steps(tree, plan, options)?;
         if Box::pin(self.take_stages_from_retained(&steps)).await? == End::Unfinished {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
+
         let delete = async |step: &Step| self.delete_or_postpone(step).await;
         let worked = self.delete_all(steps, &delete).await;
-        // If a delete fails, the others have still been made.
-        let has_ended = worked
-            .as_ref()
-            .map_or_else(|error| !is_raised(error), |worked| matches!(worked, Worked::Done { .. }));
+
+        // If a delete fails, the others have still been made. So the settings that they shared with other resources are written anyway.
+        let has_ended = match &worked {
+            Ok(worked) => matches!(worked, Worked::Done { .. }),
+            Err(error) => !is_raised(error),
+        };
         if has_ended && Box::pin(self.write_shared_settings()).await? == End::Unfinished {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
+
+        // A snapshot that still shows a deleted source is made anew, and then the old one is deleted.
         let worked = worked?;
         let is_outdated = |(_, state): (&ResourceAddress, &ResourceState)| has_leftovers(state);
         if !matches!(worked, Worked::Done { .. }) || !self.record().resource_states().any(is_outdated) {
             return Ok(worked);
         }
         match self.renew_snapshots(tree, plan, options).await? {
-            End::Done => self.delete_all(deletes()?, &delete).await,
+            End::Done => self.delete_all(self.clean_up_steps(tree, plan, options)?, &delete).await,
             End::Unfinished => Ok(Worked::Unfinished { deletes: 0 }),
         }
+    }
+
+    /// Plans the deletes from the record as it is now, without what the plan or a rollback keeps.
+    fn clean_up_steps(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Vec<Step>> {
+        let mut deletes = stack_plan::deletes_in(tree, &self.record())?;
+
+        retired_exports::keep_as_planned(&mut deletes, plan);
+        plan.spared_leftovers.apply(&mut deletes);
+        if let Some(restoration) = options.restoration {
+            restoration.spare(&mut deletes);
+        }
+        Ok(deletes)
     }
 
     /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them. An exported snapshot
@@ -161,14 +196,21 @@ impl Engine<'_> {
                     && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
             })
         };
+
         let mut again = stack_plan::build(tree, &self.record(), &plan.imports, &[])?;
-        again.applies.retain(|step| {
-            let follows = || needs.get(&step.id).into_iter().flatten().any(|need| is_renewed(need));
-            is_renewed(&step.id) || step.operation == Operation::Update && !step.may_replace && follows()
-        });
-        let ids: Vec<ResourceAddress> = again.applies.iter().map(|step| step.id.clone()).collect();
-        again.applies.iter_mut().for_each(|step| step.needs.retain(|need| ids.contains(need)));
         again.imports = plan.imports.clone();
+        again.applies.retain(|step| {
+            let is_safe_update = step.operation == Operation::Update && !step.may_replace;
+            let mut dependencies = needs.get(&step.id).into_iter().flatten();
+            is_renewed(&step.id) || is_safe_update && dependencies.any(is_renewed)
+        });
+
+        // A step cannot wait for one that was left out.
+        let remaining: Vec<ResourceAddress> = again.applies.iter().map(|step| step.id.clone()).collect();
+        for step in &mut again.applies {
+            step.needs.retain(|need| remaining.contains(need));
+        }
+
         Box::pin(self.apply_steps(tree, &again, options)).await
     }
 }

@@ -69,13 +69,13 @@ pub(super) fn not_known(reason: &Reason) -> Error {
 
 impl<'a> Target<'a> {
     /// Returns the state that a resource state had before the run.
-    pub fn of_state(address: &'a ResourceAddress, state: &'a ResourceState) -> Result<Self> {
+    pub fn from_state(address: &'a ResourceAddress, state: &'a ResourceState) -> Result<Self> {
         let by_type = choose(Subject::Type(state.type_name()));
         let schema = schema_of(state.type_name())?;
         let (mut body, placeholders) = with_placeholders(&state.lifted())?;
         schema::coerce(&schema, &mut body);
         Ok(Self {
-            address: address,
+            address,
             by_type,
             schema,
             desired: state.properties().clone(),
@@ -101,7 +101,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the policy that is given for the old resource of a replacement.
-    pub const fn policy_for_old(&self) -> Option<DeletionPolicy> {
+    pub(crate) const fn policy_for_old(&self) -> Option<DeletionPolicy> {
         if self.keeps_old { Some(DeletionPolicy::Retain) } else { self.update_replace_policy }
     }
 
@@ -115,7 +115,7 @@ impl<'a> Target<'a> {
     }
 
     /// Decides what has to be done with a resource on record.
-    pub fn required_change(&self, state: &ResourceState) -> RequiredChange {
+    pub(crate) fn required_change(&self, state: &ResourceState) -> RequiredChange {
         let type_name = self.type_name();
         let desired = &self.desired;
         let provider = choose(Subject::Planned { type_name, properties: desired, state: Some(state) });

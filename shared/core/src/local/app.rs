@@ -86,7 +86,7 @@ impl<'a> App<'a> {
     }
 
     /// Whether a condition of the template at a position is known to be false.
-    pub fn is_false(&self, position: usize, condition: &str) -> bool {
+    pub(crate) fn is_false(&self, position: usize, condition: &str) -> bool {
         self.opened(position).is_some_and(|opened| opened.conditions.get(condition) == Some(&false))
     }
 

@@ -109,7 +109,7 @@ impl Enter {
     }
 
     /// Creates the machine for an invocation that has just taken the lock and need not check it first.
-    pub fn with_lock(lease: Lease) -> Self {
+    pub(crate) fn with_lock(lease: Lease) -> Self {
         Self { lease, tries: 0, renewed: false, doing: Entering::Starting { hold: false } }
     }
 

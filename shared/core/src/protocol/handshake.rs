@@ -75,17 +75,19 @@ pub struct Handshake {
     dropped: DroppedExports,
     /// The stacks whose records contain the intent.
     written: Vec<RecordKey>,
-    doing: Doing,
+    state: State,
 }
 
+/// What a handshake waits for. It goes through the states in this order, and reaches the last two only if it is refused.
 #[derive(Clone, Debug, PartialEq)]
-enum Doing {
+enum State {
     Starting,
     Writing,
     Indexing,
     CheckingLocks,
     CheckingRecords,
     CheckingOwners,
+    /// Each query has the position of its stack in `parts`.
     Scanning(Vec<(usize, Query)>),
     TakingBack(Error),
     IndexingBack(Error),
@@ -107,21 +109,23 @@ impl Handshake {
         dropped: DroppedExports,
     ) -> Self {
         let inside = inside.into_iter().collect();
-        Self { parts, inside, dropped, written: Vec::new(), doing: Doing::Starting }
+        Self { parts, inside, dropped, written: Vec::new(), state: State::Starting }
     }
 
-    fn on(mut self, doing: Doing, effects: Vec<Effect>, now: Timestamp) -> Next<Self> {
-        self.doing = doing;
+    /// Enters a state. If it has no effects to wait for, the machine goes on at once.
+    fn enter(mut self, state: State, effects: Vec<Effect>, now: Timestamp) -> Next<Self> {
+        self.state = state;
         if effects.is_empty() {
             return self.step(now, Vec::new());
         }
         Next::Go(self, effects)
     }
 
+    /// Writes the intent of each stack into its record.
     fn write(self, now: Timestamp) -> Next<Self> {
         let save = |part: &StackIntent| Effect::Save { key: part.key.clone(), draft: Draft::Intent };
         let effects = self.parts.iter().map(save).collect();
-        self.on(Doing::Writing, effects, now)
+        self.enter(State::Writing, effects, now)
     }
 
     /// Removes withdrawn exports from the index before the scan, so that no consumer still finds their values
@@ -140,10 +144,11 @@ impl Handshake {
                 _ => return Next::failed(out_of_step()),
             }
         }
-        if let Err(error) = worst(replies) {
+
+        if let Err(error) = first_failure(replies) {
             return self.take_back(error, now);
         }
-        self.on(Doing::Indexing, effects, now)
+        self.enter(State::Indexing, effects, now)
     }
 
     fn sources(&self) -> impl Iterator<Item = &ImportSource> {
@@ -154,14 +159,15 @@ impl Handshake {
     /// record, so only the lock shows that one of them destroys the stack.
     fn check_locks(self, now: Timestamp) -> Next<Self> {
         let effects = self.sources().map(|source| Effect::ReadLock(lock_of(&source.key))).collect();
-        self.on(Doing::CheckingLocks, effects, now)
+        self.enter(State::CheckingLocks, effects, now)
     }
 
-    fn locks_seen(&self, replies: Vec<Reply>) -> Result<()> {
+    fn judge_locks(&self, replies: Vec<Reply>) -> Result<()> {
         for (source, reply) in self.sources().zip(all(replies)?) {
             let Reply::Lock(found) = reply else { return Err(out_of_step()) };
             let lock = found.map(|found| found.lock).transpose()?;
             let names: Vec<&ExportName> = source.exports.iter().map(|(name, _)| name).collect();
+
             if names.is_empty() {
                 check_source_lock(&source.key, lock.as_ref())?;
             } else {
@@ -171,16 +177,18 @@ impl Handshake {
         Ok(())
     }
 
+    /// Reads the record of each producer again, unless it is still the one from which the plan has its values.
     fn check_records(self, now: Timestamp) -> Next<Self> {
         let read = |source: &ImportSource| Effect::ReadRecord {
             key: source.key.clone(),
             unless: source.etag.clone(),
         };
         let effects = self.sources().map(read).collect();
-        self.on(Doing::CheckingRecords, effects, now)
+        self.enter(State::CheckingRecords, effects, now)
     }
 
-    fn records_seen(&self, replies: Vec<Reply>) -> Result<()> {
+    /// Refuses the run if a producer has withdrawn or changed a value since the plan has read it.
+    fn judge_records(&self, replies: Vec<Reply>) -> Result<()> {
         for (source, reply) in self.sources().zip(all(replies)?) {
             let Reply::Record(seen) = reply else { return Err(out_of_step()) };
             let producer = match &seen {
@@ -188,6 +196,7 @@ impl Handshake {
                 Seen::Now(record) => Producer::Now(record),
                 Seen::Gone => Producer::Gone,
             };
+
             if source.exports.is_empty() {
                 recheck_source(&source.key, producer)?;
             }
@@ -198,6 +207,7 @@ impl Handshake {
         Ok(())
     }
 
+    /// Checks that no other stack exports, or is about to export, a name that a stack of the run claims.
     fn check_owners(self, now: Timestamp) -> Next<Self> {
         let claims = self.parts.iter().flat_map(|part| &part.claims).filter(|(_, names)| !names.is_empty());
         let check = |(own, names): &(RecordKey, Vec<ExportName>)| Effect::CheckOwners {
@@ -206,35 +216,41 @@ impl Handshake {
             dropped: self.dropped.clone(),
         };
         let effects = claims.map(check).collect();
-        self.on(Doing::CheckingOwners, effects, now)
+        self.enter(State::CheckingOwners, effects, now)
     }
 
+    /// Looks for the consumers of what the stacks take away or change.
     fn scan(self, now: Timestamp) -> Next<Self> {
         let mut queries = Vec::new();
         let mut effects = Vec::new();
+
         for (at, part) in self.parts.iter().enumerate() {
             let mut ask = |query: Query, exports: Option<Vec<ExportName>>| {
                 queries.push((at, query));
                 effects.push(Effect::Scan { producer: part.key.clone(), exports });
             };
+
             let mut changes_values = false;
             match &part.takes {
                 ExportLoss::All => ask(Query::All, None),
                 ExportLoss::Nothing => {}
                 ExportLoss::Some { lost, changed } => {
                     changes_values = !(lost.is_empty() && changed.is_empty());
-                    let names = lost
-                        .iter()
-                        .filter(|withdrawal| withdrawal.affects_all_importers())
-                        .map(|withdrawal| withdrawal.name.clone());
                     if !lost.is_empty() {
-                        ask(Query::Lost, Some(names.collect()));
+                        let affecting_all =
+                            lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
+                        ask(
+                            Query::Lost,
+                            Some(affecting_all.map(|withdrawal| withdrawal.name.clone()).collect()),
+                        );
                     }
                     if !changed.is_empty() {
                         ask(Query::Changed, Some(changed.clone()));
                     }
                 }
             }
+
+            // Stacks may also hold a resource without importing its export, for example through a chain of other stacks.
             if changes_values || !part.removed.is_empty() {
                 queries.push((at, Query::Dependents));
                 effects.push(Effect::FindDependents {
@@ -243,17 +259,21 @@ impl Handshake {
                 });
             }
         }
-        self.on(Doing::Scanning(queries), effects, now)
+
+        self.enter(State::Scanning(queries), effects, now)
     }
 
-    fn scanned(&self, queries: &[(usize, Query)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
+    /// Refuses the run if a stack outside of it would lose something. Otherwise returns the result for each stack.
+    fn judge_scans(&self, queries: &[(usize, Query)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
         let mut results = vec![HandshakeResult::default(); self.parts.len()];
         let mut destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
         let mut held: Vec<(&RecordKey, Dependents)> = Vec::new();
+
         for ((at, query), reply) in queries.iter().zip(all(replies)?) {
             let (Some(part), Some(result)) = (self.parts.get(*at), results.get_mut(*at)) else {
                 return Err(out_of_step());
             };
+
             let found = match reply {
                 Reply::Scanned(found) => found,
                 Reply::Dependents(mut found) => {
@@ -265,19 +285,17 @@ impl Handshake {
                 }
                 _ => return Err(out_of_step()),
             };
+
             match (query, &part.takes) {
                 (Query::Lost, ExportLoss::Some { lost, .. }) => {
                     result.warnings.extend(found.warning(&part.key));
-                    self.lose(&part.key, lost, found)?;
+                    self.refuse_lost_exports(&part.key, lost, found)?;
                 }
                 (Query::Changed, _) => {
                     let found = found.without(|consumer| self.is_inside(consumer));
-                    result.warnings.extend(found.consumers.iter().map(|consumer| {
-                        format!(
-                            "the value of export `{}` changes; {} holds the old one until it is deployed again",
-                            consumer.export, consumer.key
-                        )
-                    }));
+                    for Consumer { export, key, .. } in &found.consumers {
+                        result.warnings.push(format!("the value of export `{export}` changes; {key} holds the old one until it is deployed again"));
+                    }
                 }
                 _ => {
                     result.warnings.extend(found.warning(&part.key));
@@ -285,6 +303,7 @@ impl Handshake {
                 }
             }
         }
+
         refuse_destroy(&destroyed)?;
         scan::together(held.iter().filter_map(|(key, found)| found.refuse(key).err()).collect())?;
         Ok(results)
@@ -292,7 +311,7 @@ impl Handshake {
 
     /// Refuses the run if a consumer loses an export. A stack of the run may import one that gets a new value. An export that
     /// goes for good while a stack of the run imports it is held until the clean-up, and is not in `lost`.
-    fn lose(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<()> {
+    fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<()> {
         let is_gone = |name: &ExportName| {
             lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
         };
@@ -311,57 +330,65 @@ impl Handshake {
         if error.kind() == Kind::Retryable && self.parts.iter().all(is_destroyed) {
             return Next::failed(error);
         }
+
         let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::Found };
         let effects = self.written.iter().map(save).collect();
-        self.on(Doing::TakingBack(error), effects, now)
+        self.enter(State::TakingBack(error), effects, now)
     }
 
+    /// Puts the exports into the index again, after the records are back as they were.
     fn index_back(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
-        if let Err(failed) = worst(replies) {
+        if let Err(failed) = first_failure(replies) {
             return Next::failed(failed);
         }
         let effects = self.written.iter().cloned().map(Effect::Index).collect();
-        self.on(Doing::IndexingBack(error), effects, now)
+        self.enter(State::IndexingBack(error), effects, now)
     }
 }
 
 /// Returns the first retryable failure, because the whole handshake is then tried again. If there is none,
 /// returns the first failure.
-fn worst(replies: &[Reply]) -> Result<()> {
-    let failures = || {
-        replies.iter().filter_map(|reply| if let Reply::Failed(error) = reply { Some(error) } else { None })
-    };
-    let passing = failures().find(|error| error.kind() == Kind::Retryable);
-    passing.or_else(|| failures().next()).map_or(Ok(()), |error| Err(error.clone()))
+fn first_failure(replies: &[Reply]) -> Result<()> {
+    let mut first = None;
+
+    for reply in replies {
+        let Reply::Failed(error) = reply else { continue };
+        if error.kind() == Kind::Retryable {
+            return Err(error.clone());
+        }
+        first.get_or_insert(error);
+    }
+    first.map_or(Ok(()), |error| Err(error.clone()))
 }
 
 impl Machine for Handshake {
     type Output = Vec<HandshakeResult>;
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let seen = match self.doing.clone() {
-            Doing::Starting => return self.write(now),
-            Doing::Writing => return self.index(&replies, now),
-            Doing::Indexing => return self.check_locks(now),
-            Doing::CheckingLocks => match self.locks_seen(replies) {
+        let refusal = match self.state.clone() {
+            State::Starting => return self.write(now),
+            State::Writing => return self.index(&replies, now),
+            State::Indexing => return self.check_locks(now),
+            State::CheckingLocks => match self.judge_locks(replies) {
                 Ok(()) => return self.check_records(now),
                 Err(error) => error,
             },
-            Doing::CheckingRecords => match self.records_seen(replies) {
+            State::CheckingRecords => match self.judge_records(replies) {
                 Ok(()) => return self.check_owners(now),
                 Err(error) => error,
             },
-            Doing::CheckingOwners => match all(replies) {
+            State::CheckingOwners => match all(replies) {
                 Ok(_) => return self.scan(now),
                 Err(error) => error,
             },
-            Doing::Scanning(queries) => match self.scanned(&queries, replies) {
+            State::Scanning(queries) => match self.judge_scans(&queries, replies) {
                 Ok(results) => return Next::End(Ok(results)),
                 Err(error) => error,
             },
-            Doing::TakingBack(error) => return self.index_back(error, &replies, now),
-            Doing::IndexingBack(error) => return Next::failed(error),
+            State::TakingBack(error) => return self.index_back(error, &replies, now),
+            State::IndexingBack(error) => return Next::failed(error),
         };
-        self.take_back(seen, now)
+
+        self.take_back(refusal, now)
     }
 }

@@ -275,7 +275,7 @@ pub const TOKEN_LIFE: Duration = Duration::from_hours(35);
 
 /// What to do about a call without an outcome.
 #[derive(Clone, Debug, PartialEq)]
-pub enum RecoveryStep {
+pub(crate) enum RecoveryStep {
     /// Cloud Control has accepted the call, so it is asked for the status.
     Poll { request_token: String },
     /// The call may or may not have arrived. It is sent again: the same body under the same token takes
@@ -290,7 +290,7 @@ pub enum RecoveryStep {
 }
 
 /// Decides how to recover an open call (requirements P1, P10).
-pub fn next_recovery_step(open: &Open, now: Timestamp) -> RecoveryStep {
+pub(crate) fn next_recovery_step(open: &Open, now: Timestamp) -> RecoveryStep {
     match &open.request_token {
         Some(request_token) => RecoveryStep::Poll { request_token: request_token.clone() },
         // The handler of a custom resource is asked again under the same id, unless it has answered. Nobody

@@ -144,7 +144,7 @@ impl Hold {
 
     /// Creates the machine for the lock of another stack of the run. That stack may have to wait for this one
     /// longer than a lock lasts (requirement L15).
-    pub fn of_run(key: RecordKey, execution: String) -> Self {
+    pub fn by_run(key: RecordKey, execution: String) -> Self {
         Self { key, execution, nonce: None, reads: 0, doing: Holding::Starting }
     }
 

@@ -48,54 +48,69 @@ pub fn undo(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec
     let outdated = outdated_responses(before, now);
     let uses_outdated =
         |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
+
     let mut steps = Vec::new();
-    for logical_id in resources {
-        let step = match (before.resource(logical_id), now.resource(logical_id)) {
-            (None, Some(state)) => Undo::Delete { address: logical_id.clone(), state },
+    for address in resources {
+        let step = match (before.resource(address), now.resource(address)) {
+            (None, Some(state)) => Undo::Delete { address: address.clone(), state },
             // An import under another type has changed only the record.
             (Some(before), Some(now))
                 if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) =>
             {
-                Undo::Note { address: logical_id.clone(), before }
+                Undo::Note { address: address.clone(), before }
             }
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
-                Undo::Return { address: logical_id.clone(), before, replacement: now }
+                Undo::Return { address: address.clone(), before, replacement: now }
             }
             (Some(before), Some(now)) if has_changed(&before, &now) || uses_outdated(&before) => {
-                Undo::Restore { address: logical_id.clone(), before }
+                Undo::Restore { address: address.clone(), before }
             }
-            (Some(before), Some(now)) if before != now => Undo::Note { address: logical_id.clone(), before },
+            (Some(before), Some(now)) if before != now => Undo::Note { address: address.clone(), before },
             (Some(before), None) if !before.is_doubtful() => {
-                Undo::Recreate { address: logical_id.clone(), before }
+                Undo::Recreate { address: address.clone(), before }
             }
             _ => continue,
         };
         steps.push(step);
     }
+
     steps
 }
 
 /// Returns the responses of handlers from before the run, whose place another one has taken or is going to take.
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
-    let outdated = |(id, earlier): (&ResourceAddress, &ResourceState)| {
-        let response = earlier.response()?;
-        let present = now.view(id)?;
-        (present.response() != Some(response) || has_changed(earlier, present)).then(|| response.to_owned())
-    };
-    before.resource_states().filter_map(outdated).collect()
+    let mut outdated = BTreeSet::new();
+
+    for (address, earlier) in before.resource_states() {
+        let (Some(response), Some(present)) = (earlier.response(), now.view(address)) else { continue };
+        if present.response() != Some(response) || has_changed(earlier, present) {
+            outdated.insert(response.to_owned());
+        }
+    }
+    outdated
 }
 
 /// Whether the run may have changed a resource in AWS.
 pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
-    let is_new = |name: &str| before.changed_by_hand().all(|known| known != name);
-    before.properties() != now.properties()
-        // Two secrets have the same mask.
-        || before.generated_secrets() != now.generated_secrets()
-        || before.rank() != now.rank()
-        || has_failed(before, now)
-        || is_expanded(now.type_name()) && identities(ResourceAddress::detached(), before) != identities(ResourceAddress::detached(), now)
-        || now.is_incomplete() && before != now
-        || now.changed_by_hand().any(is_new)
+    // Two secrets have the same mask, so the properties alone do not show that one has changed.
+    if before.properties() != now.properties() || before.generated_secrets() != now.generated_secrets() {
+        return true;
+    }
+    if before.rank() != now.rank() || has_failed(before, now) {
+        return true;
+    }
+
+    // A resource that is made of parts may have got only some of them.
+    let parts = |state| identities(ResourceAddress::detached(), state);
+    if is_expanded(now.type_name()) && parts(before) != parts(now) {
+        return true;
+    }
+    if now.is_incomplete() && before != now {
+        return true;
+    }
+
+    // The run has found a property that somebody has changed by hand.
+    now.changed_by_hand().any(|name| before.changed_by_hand().all(|known| known != name))
 }
 
 /// Whether the last update of a resource in this run has failed.
@@ -111,24 +126,33 @@ pub fn needs(
     before: &Record,
     now: &Record,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
-    let own = |id: &ResourceAddress| {
-        before.view(id).or_else(|| now.view(id)).map(ResourceState::dependency_list).unwrap_or_default()
-    };
-    let earlier = || steps.iter().filter(|step| !matches!(step, Undo::Delete { .. })).map(Undo::logical_id);
-    // The resources of a nested stack get its parameters, and give it its outputs.
-    let direct = |id: &ResourceAddress| {
-        let inside = earlier().filter(|other| other.is_inside(id)).cloned();
-        id.ancestors().chain([id.clone()]).flat_map(|address| own(&address)).chain(inside).collect()
-    };
+    // Deletes wait for nothing here, because the clean-up orders them.
+    let restored: Vec<&ResourceAddress> =
+        steps.iter().filter(|step| !matches!(step, Undo::Delete { .. })).map(Undo::logical_id).collect();
 
-    let reached: IndexMap<&ResourceAddress, _> =
-        earlier().map(|id| (id, reachable([id.to_owned()], direct))).collect();
-    let needs_of = |id: &ResourceAddress| {
-        let all = reached.get(id).into_iter().flatten();
-        // A record between two templates may have a circle, within which no step waits.
-        all.filter(|other| reached.get(other).is_some_and(|back| !back.contains(id))).cloned().collect()
+    // The resources of a nested stack get its parameters, and give it its outputs.
+    let direct_needs = |address: &ResourceAddress| {
+        let mut needs = Vec::new();
+        for own_or_parent in address.ancestors().chain([address.clone()]) {
+            if let Some(state) = before.view(&own_or_parent).or_else(|| now.view(&own_or_parent)) {
+                needs.extend(state.depends_on().cloned());
+            }
+        }
+        needs.extend(restored.iter().copied().filter(|other| other.is_inside(address)).cloned());
+        needs
     };
-    steps.iter().map(|step| (step.logical_id().to_owned(), needs_of(step.logical_id()))).collect()
+    let reached: IndexMap<&ResourceAddress, _> =
+        restored.iter().map(|&address| (address, reachable([address.clone()], direct_needs))).collect();
+
+    let mut needs = IndexMap::new();
+    for address in steps.iter().map(Undo::logical_id) {
+        // A record between two templates may have a circle, within which no step waits.
+        let comes_before =
+            |other: &&ResourceAddress| reached.get(other).is_some_and(|back| !back.contains(address));
+        let earlier = reached.get(address).into_iter().flatten().filter(comes_before);
+        needs.insert(address.clone(), earlier.cloned().collect());
+    }
+    needs
 }
 
 /// Returns the pending delete of a resource state that was replaced. The same value removes it from the list if the
@@ -153,12 +177,12 @@ mod tests {
             state
         };
         let mut before = Record::new(&key);
-        for (logical_id, r) in [
+        for (address, r) in [
             ("Same", resource_state("s", Timestamp::from_millis(1))),
             ("Changed", resource_state("c", Timestamp::from_millis(1))),
             ("Replaced", resource_state("r1", Timestamp::from_millis(1))),
         ] {
-            before.put_resource(&logical_id.into(), r);
+            before.put_resource(&address.into(), r);
         }
         let mut noted = resource_state("n", Timestamp::from_millis(1));
         before.put_resource(&"Noted".into(), noted.clone());

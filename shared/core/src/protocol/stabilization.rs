@@ -39,7 +39,7 @@ impl Format for StabilizingStack {
 
 impl StabilizingStack {
     /// Returns what a record says about such resources, or `None` if it has none.
-    pub fn of(key: &RecordKey, record: &Record) -> Option<Self> {
+    pub fn from_record(key: &RecordKey, record: &Record) -> Option<Self> {
         let resources: Vec<StabilizingResource> = record
             .resource_states()
             .filter_map(|(logical_id, state)| {
@@ -96,11 +96,11 @@ mod tests {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         let mut record = Record::new(&key);
         record.put_resource(&"Bucket".into(), ResourceState::new("AWS::S3::Bucket", "b"));
-        assert_eq!(StabilizingStack::of(&key, &record), None);
+        assert_eq!(StabilizingStack::from_record(&key, &record), None);
         let mut state = ResourceState::new("AWS::CloudFront::Distribution", "E1");
         state.set_stabilizing(Some("token"));
         record.put_resource(&"Site".into(), state.clone());
-        let noted = StabilizingStack::of(&key, &record).unwrap();
+        let noted = StabilizingStack::from_record(&key, &record).unwrap();
         assert_eq!(noted.key("team"), "cdkd-settling/team/us-east-1/Web.json");
         assert_eq!(noted.resources.len(), 1);
         assert_eq!((&*noted.resources[0].address, &*noted.resources[0].request_token), ("Site", "token"));

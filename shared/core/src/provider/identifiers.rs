@@ -23,7 +23,7 @@ pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
 }
 
 /// Returns the identifier by which a resource is read whose physical id is what `Ref` returns.
-pub fn identifier_of_adopted(
+pub(crate) fn identifier_of_adopted(
     schema: &TypeSchema,
     account: &Account,
     region: &Region,

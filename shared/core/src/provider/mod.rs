@@ -16,9 +16,11 @@ pub mod single_resource_stack;
 pub mod temporary_stack;
 
 pub use capabilities::ProviderKind;
-pub use choice::{ProviderCall, Routing, Subject, choose, schema_of, unknown_type};
+pub use choice::ProviderCall;
+pub use choice::{Routing, Subject, choose, schema_of, unknown_type};
+pub(crate) use identifiers::identifier_of_adopted;
 pub(crate) use identifiers::tool_identifier;
-pub use identifiers::{identifier_of_adopted, identifiers, located};
+pub use identifiers::{identifiers, located};
 pub use interface::{Address, Provider, call_service};
 pub(crate) use request::delete_options;
 pub use request::{Intent, Open, Sent, States, WITH_OPTIONS, WITH_SNAPSHOT, mark, reading};

@@ -67,7 +67,7 @@ pub enum Fault {
 
 impl Fault {
     /// Reads the code of a refusal or of a failed request.
-    pub fn of_code(code: &str) -> Self {
+    pub(crate) fn from_code(code: &str) -> Self {
         match code {
             "NotFound" | "ResourceNotFoundException" => Self::NotFound,
             "NotUpdatable" | "NotUpdatableException" => Self::NotUpdatable,
@@ -78,8 +78,8 @@ impl Fault {
         }
     }
 
-    pub fn of(error: &Error) -> Self {
-        Self::of_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
+    pub fn from_error(error: &Error) -> Self {
+        Self::from_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
     }
 }
 

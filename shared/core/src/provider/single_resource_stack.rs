@@ -34,7 +34,7 @@ pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.
-pub fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<()> {
+pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<()> {
     // AWS CloudFormation User Guide, "Quotas". Some kilobytes are left for the rest of the template.
     let message = if desired.to_string().len() > 1_000_000 {
         format!("the properties of a resource of the type {type_name} are longer than 1,000,000 bytes")
@@ -74,7 +74,7 @@ pub fn handle<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p
 
 /// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle.
 pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
-    handle(state.type_name(), state.properties()).is_some() && Address::of(state).is_none()
+    handle(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
 }
 
 /// Adds a wait condition to the template of its handle. `mark` tells it from an earlier one, because CloudFormation cannot
@@ -115,14 +115,14 @@ pub fn policy_without_replacement() -> Value {
 }
 
 /// Whether nothing has to be deleted of a resource that another tool has made, so that a new one can take its place.
-pub fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
+pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name)
         && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
 }
 
 /// Whether an adopted resource [remains](crate::references::remains) in its stack: CloudFormation cannot import it, and so it
 /// could never go back.
-pub fn has_to_remain(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
+pub(crate) fn has_to_remain(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
         || services::is_only_way(type_name)
         || facts(type_name).is_created_once
@@ -154,9 +154,9 @@ fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
 }
 
 /// Lets a resource state that is about to leave a logical id keep that id in its single-resource stack.
-pub fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
+pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
     if state.stack().is_some() {
-        let id = id_in_stack(address, state).to_owned();
+        let id = id_in_stack(address, state).clone();
         state.change_own(|own| own.id_in_stack.set(Some(id)));
     }
 }
@@ -217,7 +217,7 @@ pub fn template(
             whole[name] = attribute;
         }
     }
-    resources.insert(address.to_owned(), resource);
+    resources.insert(address.clone(), resource);
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);
     template
@@ -250,14 +250,14 @@ pub fn template_of_import(address: &ResourceAddress, state: &ResourceState) -> V
 }
 
 /// Returns a resource as a template for an import has it.
-pub fn imported_resource(state: &ResourceState) -> Value {
+pub(crate) fn imported_resource(state: &ResourceState) -> Value {
     let type_name = state.type_name();
     let properties = without_attributes(type_name, state.properties().clone());
     json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
 }
 
 /// Returns the properties of a resource without the attributes that stand among them.
-pub fn without_attributes(type_name: &ResourceType, mut properties: Value) -> Value {
+pub(crate) fn without_attributes(type_name: &ResourceType, mut properties: Value) -> Value {
     if cloudformation_only::may_have_attributes(type_name)
         && let Some(properties) = properties.as_object_mut()
     {
@@ -308,7 +308,7 @@ pub fn import_of(address: &ResourceAddress, state: &ResourceState) -> Option<Val
 }
 
 /// Returns the properties that identify a resource, with their values.
-pub fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
+pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
     let schema = schema::lookup(state.type_name()).filter(|schema| schema.provisionable())?;
     let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
@@ -353,7 +353,7 @@ fn is_secret(type_name: &ResourceType, attribute: &str) -> bool {
 }
 
 /// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
-pub fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret> {
+pub(crate) fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret> {
     if state.stack().is_none() || !is_secret(state.type_name(), attribute) {
         return None;
     }

@@ -14,7 +14,7 @@ use crate::value::Node;
 /// The code of a call in which CloudFormation has not got the resource.
 pub const CANNOT_IMPORT: &str = "CannotImport";
 /// The code of the only failure after which the resource may have changed.
-pub const NOT_ROLLED_BACK: &str = "NotRolledBack";
+pub(crate) const NOT_ROLLED_BACK: &str = "NotRolledBack";
 
 /// Returns the body of a call. Unless the old properties `are_exact`, they only show a handler what has to change.
 pub fn body(before: &Value, desired: &Value, are_exact: bool) -> Value {

@@ -37,10 +37,12 @@ pub struct DependentStack {
     pub chain: Vec<String>,
 }
 
+/// How a stack holds a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum How {
     /// It has imported the value that the export has now.
     Imports,
+    /// It has imported a value that the export has had before.
     ImportedEarlier,
     /// It has imported an earlier value, and no record says what that names.
     MayHold,
@@ -57,6 +59,7 @@ pub struct UntracedValue {
 }
 
 impl UntracedValue {
+    /// Whether this stands for a value of an export.
     pub fn is(&self, export: &ExportName, value: &Value) -> bool {
         self.export == export && self.value.as_ref().is_none_or(|known| *known == digest(value))
     }
@@ -84,15 +87,18 @@ pub fn find<'r>(
         let record = record.map_err(incomplete)?;
         stacks.push(Stack { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
     }
+
     let search = Search::new(producer, removed, &stacks);
     let mut found = Dependents::default();
     for stack in stacks.iter().filter(|stack| !search.is_own(stack)) {
-        search.imports_of(stack, &mut found);
-        found.dependents.extend(search.exports_of(stack));
+        search.find_through_imports(stack, &mut found);
+        found.dependents.extend(search.find_through_exports(stack));
     }
-    found
-        .dependents
-        .retain(|dependent| dependent.how != How::ImportedEarlier || Safeguard::ProtectEarlierValues.is_on());
+
+    if !Safeguard::ProtectEarlierValues.is_on() {
+        found.dependents.retain(|dependent| dependent.how != How::ImportedEarlier);
+    }
+
     // `How` sorts the most direct kind of use first, so that is the one reported for each consumer.
     found.dependents.sort();
     found.dependents.dedup_by(|one, other| one.consumer == other.consumer);
@@ -122,18 +128,21 @@ impl Stack<'_> {
         self.record.exports.get(export).or_else(|| self.record.withdrawn.get(export))
     }
 
+    /// Returns the earlier values of an export that the record remembers.
     fn earlier(&self, export: &ExportName) -> &[Value] {
         self.record.earlier.get(export).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the names of all exports that the stack has, is withdrawing, or remembers.
     fn names(&self) -> impl Iterator<Item = &ExportName> {
         self.record.exports.keys().chain(&self.record.withdrawing).chain(&self.record.superseded)
     }
 }
 
-/// The logical id of a removed resource, and the stacks through which a value has it.
-type Named = (ResourceAddress, Vec<String>);
+/// The address of a removed resource, and the stacks through which a value has it.
+type HeldResource = (ResourceAddress, Vec<String>);
 
+/// One search for the stacks that hold what `producer` removes.
 struct Search<'s> {
     producer: &'s RecordKey,
     removed: &'s RemovedResources,
@@ -146,40 +155,52 @@ struct Search<'s> {
 impl<'s> Search<'s> {
     fn new(producer: &'s RecordKey, removed: &'s RemovedResources, stacks: &'s [Stack<'s>]) -> Self {
         let mut search = Self { producer, removed, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
+
         let here = || stacks.iter().filter(|stack| stack.key.region == producer.region);
         for stack in here() {
             for name in stack.names().collect::<BTreeSet<_>>() {
                 search.exporters.entry(name).or_default().push(stack);
             }
         }
+
+        // The roots of the stacks that import from each root.
         let mut importers: BTreeMap<RecordKey, Vec<RecordKey>> = BTreeMap::new();
         for stack in here() {
-            for (_, exporter) in stack
-                .imports(producer.region.as_str())
-                .flat_map(|(export, source)| search.sources(export, source))
-            {
-                importers.entry(lock_of(exporter.key)).or_default().push(lock_of(stack.key));
+            for (export, source) in stack.imports(producer.region.as_str()) {
+                for (_, exporter) in search.sources(export, source) {
+                    importers.entry(lock_of(exporter.key)).or_default().push(lock_of(stack.key));
+                }
             }
         }
-        let former =
-            removed.former_stacks.iter().map(|name| RecordKey::new(name.clone(), producer.region.clone()));
         let downstream_of =
             |first: Vec<RecordKey>| reachable(first, |key| importers.get(key).cloned().unwrap_or_default());
+
+        // The resources may have been exported by the producer, or by a stack from which they have moved to it.
+        let mut origins = vec![producer.clone()];
+        for name in &removed.former_stacks {
+            origins.push(RecordKey::new(name.clone(), producer.region.clone()));
+        }
+
         // A retired export may pass on an import that its record no longer lists, so its stack counts as downstream. That is ruled out
         // if the producer itself imports from that stack.
-        let retiring =
-            here().filter(|stack| !stack.record.retired.is_empty()).map(|stack| lock_of(stack.key));
-        let retiring = retiring.filter(|key| !downstream_of(vec![key.clone()]).contains(producer));
-        search.downstream =
-            downstream_of(former.chain(retiring).chain([producer.clone()]).collect()).into_iter().collect();
+        for stack in here().filter(|stack| !stack.record.retired.is_empty()) {
+            let root = lock_of(stack.key);
+            if !downstream_of(vec![root.clone()]).contains(producer) {
+                origins.push(root);
+            }
+        }
+
+        search.downstream = downstream_of(origins).into_iter().collect();
         search
     }
 
+    /// Whether a record is that of the producer, or of a stack that is nested in it.
     fn is_own(&self, stack: &Stack<'_>) -> bool {
         lock_of(stack.key) == *self.producer
     }
 
-    /// Returns the exports that an import stands for, with their stacks. A name that another tool has hidden may be any.
+    /// Returns the exports that an import stands for, with their stacks. `source` is the stack from which the consumer has read it. If
+    /// another tool has masked a name, it may be any.
     fn sources(&self, export: &ExportName, source: Option<&str>) -> Vec<(&'s ExportName, &'s Stack<'s>)> {
         let is_source = |stack: &Stack<'_>| {
             source.is_none_or(|source| source == stack.key.stack.as_str() || scan::is_redacted(source))
@@ -187,6 +208,7 @@ impl<'s> Search<'s> {
         let with_name = |(name, stacks): (&&'s ExportName, &Vec<&'s Stack<'s>>)| -> Vec<_> {
             stacks.iter().map(|stack| (*name, *stack)).collect()
         };
+
         if scan::is_redacted(export) {
             return self.exporters.iter().flat_map(with_name).filter(|(_, stack)| is_source(stack)).collect();
         }
@@ -201,29 +223,37 @@ impl<'s> Search<'s> {
             .collect()
     }
 
-    fn imports_of(&self, stack: &Stack<'_>, found: &mut Dependents) {
+    /// Adds to `found` the removed resources that a stack holds through its imports.
+    fn find_through_imports(&self, stack: &Stack<'_>, found: &mut Dependents) {
         // If the record does not say which value was imported, it may be any that the export has had.
         let any = [Provenance::unknown(None)];
         for (imported, source) in stack.imports(self.producer.region.as_str()) {
             let sources = self.sources(imported, source);
-            let dependent = |export: &ExportName, how, (resource, chain): Named| DependentStack {
+            let dependent = |export: &ExportName, how, (resource, chain): HeldResource| DependentStack {
                 consumer: Consumer { key: stack.key.clone(), export: export.to_owned() },
                 how,
                 resource,
                 chain,
             };
+
             for held in stack.reads.holds.get(imported).map_or(&any[..], Vec::as_slice) {
-                let is_current =
-                    |(name, of): &(&ExportName, &Stack<'_>)| of.current(name).map(digest) == held.value;
+                // The consumer's own record may say from which resources the value comes.
+                let is_current = |(name, exporter): &(&ExportName, &Stack<'_>)| {
+                    exporter.current(name).map(digest) == held.value
+                };
                 let how = if sources.iter().any(is_current) { How::Imports } else { How::ImportedEarlier };
-                found.dependents.extend(self.named(held).map(|named| dependent(imported, how, named)));
+                found
+                    .dependents
+                    .extend(self.removed_in_provenance(held).map(|named| dependent(imported, how, named)));
+
+                // The record of the exporter may know more.
                 for &(export, exporter) in &sources {
                     if held.is_partial && self.is_own(exporter) {
                         let export = export.to_owned();
                         let value = held.value.clone();
                         found.untraced.insert(UntracedValue { export, value });
                     }
-                    let Some((how, (resource, mut chain))) = self.through(exporter, export, held) else {
+                    let Some((how, (resource, mut chain))) = self.held_through(exporter, export, held) else {
                         continue;
                     };
                     chain.insert(0, exporter.key.stack.to_string());
@@ -234,19 +264,28 @@ impl<'s> Search<'s> {
     }
 
     /// Returns what a consumer holds according to the record of the exporter.
-    fn through(&self, exporter: &Stack<'_>, export: &ExportName, held: &Provenance) -> Option<(How, Named)> {
+    fn held_through(
+        &self,
+        exporter: &Stack<'_>,
+        export: &ExportName,
+        held: &Provenance,
+    ) -> Option<(How, HeldResource)> {
         let is_held = |value: &&Value| held.value.as_ref().is_none_or(|known| *known == digest(value));
         let current = exporter.current(export);
         let earlier = exporter.earlier(export);
+
         // The same value may come from other resources by now.
-        if let Some(named) = current.filter(is_held).and_then(|value| self.named_now(exporter, export, value))
+        if let Some(named) =
+            current.filter(is_held).and_then(|value| self.removed_in_current_value(exporter, export, value))
         {
             return Some((How::Imports, named));
         }
+
         // A complete provenance lists all resources of the value, and the caller has checked those.
         if !held.is_partial {
             return None;
         }
+
         let is_listed = |names: &[ExportName]| names.iter().any(|name| name == export);
         // Extracts of earlier versions of cdkd have only the names of withdrawn and earlier values.
         let lacks_values = is_listed(&exporter.record.superseded) && earlier.is_empty()
@@ -255,12 +294,14 @@ impl<'s> Search<'s> {
             Some(_) => !current.into_iter().chain(earlier).any(|value| is_held(&value)),
             None => lacks_values,
         };
+
         for value in earlier.iter().filter(is_held) {
-            if let Some(named) = self.named_by(exporter, export, value) {
+            if let Some(named) = self.removed_in_value(exporter, export, value) {
                 return Some((How::ImportedEarlier, named));
             }
             is_unknown |= origins::find(&exporter.record.origins, export, value).is_none();
         }
+
         if !is_unknown || !self.is_downstream(exporter) {
             return None;
         }
@@ -269,46 +310,69 @@ impl<'s> Search<'s> {
         Some((How::MayHold, (any.to_owned(), Vec::new())))
     }
 
-    fn exports_of(&self, stack: &Stack<'_>) -> Vec<DependentStack> {
-        let can_export = stack.key.region == self.producer.region && stack.record.says_exports;
-        let names = can_export.then(|| stack.names()).into_iter().flatten();
-        let dependent = |export: &ExportName| {
-            let (resource, chain) = self.named_by(stack, export, stack.current(export)?)?;
+    /// Returns the removed resources that the current exports of a stack name.
+    fn find_through_exports(&self, stack: &Stack<'_>) -> Vec<DependentStack> {
+        let mut dependents = Vec::new();
+        if stack.key.region != self.producer.region || !stack.record.says_exports {
+            return dependents;
+        }
+
+        for export in stack.names() {
+            let Some(value) = stack.current(export) else { continue };
+            let Some((resource, chain)) = self.removed_in_value(stack, export, value) else { continue };
+
             let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
-            Some(DependentStack { consumer, how: How::Exports, resource, chain })
-        };
-        names.filter_map(dependent).collect()
+            dependents.push(DependentStack { consumer, how: How::Exports, resource, chain });
+        }
+        dependents
     }
 
     fn is_downstream(&self, stack: &Stack<'_>) -> bool {
         self.downstream.contains(&lock_of(stack.key))
     }
 
-    fn named(&self, provenance: &Provenance) -> Option<Named> {
+    /// Returns a removed resource from which a value comes according to its provenance.
+    fn removed_in_provenance(&self, provenance: &Provenance) -> Option<HeldResource> {
         self.removed.among(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
     }
 
     /// Returns a removed resource that a value of an export names.
-    fn named_by(&self, exporter: &Stack<'_>, export: &ExportName, value: &Value) -> Option<Named> {
+    fn removed_in_value(
+        &self,
+        exporter: &Stack<'_>,
+        export: &ExportName,
+        value: &Value,
+    ) -> Option<HeldResource> {
         let provenance = origins::find(&exporter.record.origins, export, value);
-        // An earlier value may have passed on an import that the exporter no longer has.
-        let may_pass_on = self.is_downstream(exporter) || exporter.earlier(export).contains(value);
-        let is_searched = provenance.is_none_or(|provenance| provenance.is_partial) && may_pass_on;
-        let in_text = || {
-            if is_searched {
-                self.removed.found_in(value).next().map(|id| (id.to_owned(), Vec::new()))
-            } else {
-                None
+        if let Some(provenance) = provenance {
+            let held = self.removed_in_provenance(provenance);
+            if held.is_some() || !provenance.is_partial {
+                return held;
             }
-        };
-        provenance.and_then(|provenance| self.named(provenance)).or_else(in_text)
+        }
+
+        // The record does not say all, so the text of the value is searched. An earlier value may have passed on an import that the
+        // exporter no longer has.
+        if !self.is_downstream(exporter) && !exporter.earlier(export).contains(value) {
+            return None;
+        }
+        self.removed.found_in(value).next().map(|address| (address.to_owned(), Vec::new()))
     }
 
-    /// Does the same as [`Self::named_by`] for the current value, of which the producer's plan may know more
+    /// Does the same as [`Self::removed_in_value`] for the current value, of which the producer's plan may know more
     /// than its record.
-    fn named_now(&self, exporter: &Stack<'_>, export: &ExportName, value: &Value) -> Option<Named> {
-        let planned = if self.is_own(exporter) { self.removed.exports.get(export) } else { None };
-        planned.map(|id| (id.clone(), Vec::new())).or_else(|| self.named_by(exporter, export, value))
+    fn removed_in_current_value(
+        &self,
+        exporter: &Stack<'_>,
+        export: &ExportName,
+        value: &Value,
+    ) -> Option<HeldResource> {
+        if self.is_own(exporter)
+            && let Some(address) = self.removed.exports.get(export)
+        {
+            return Some((address.clone(), Vec::new()));
+        }
+        self.removed_in_value(exporter, export, value)
     }
 }
 
@@ -353,14 +417,17 @@ impl Dependents {
         if self.dependents.is_empty() {
             return Ok(());
         }
+
         let list: Vec<String> =
             self.dependents.iter().map(|dependent| dependent.in_words(producer)).collect();
         let message =
             format!("{producer} cannot remove what other stacks still use: {}", abridged(&list, 50, "; "));
+
         let consumers = self.dependents.iter().map(|dependent| dependent.consumer.clone()).collect();
         let scan = Scan { consumers, ..Scan::default() };
         let chains: Vec<_> =
             self.dependents.iter().take(scan::NAMED).map(|dependent| dependent.stacks(producer)).collect();
+
         let hint = format!(
             "deploy these stacks first, so that they get other values; in a deploy, `--update-consumers` does that for those that \
              import. Or keep the resource, with a policy `Retain` or with `destroy --retain`. Or destroy them: {}",

@@ -33,7 +33,7 @@ pub struct Edge {
 
 impl Edge {
     /// Returns the edges from a record to other stacks.
-    pub fn of(key: &RecordKey, reads: &Reads) -> BTreeSet<Self> {
+    pub fn from_reads(key: &RecordKey, reads: &Reads) -> BTreeSet<Self> {
         let imports = reads
             .imports
             .iter()
@@ -87,7 +87,7 @@ impl Edges {
             producer: reader.producer(),
         };
         let after_moves = of_moved_resources(records).into_iter().map(edge);
-        readable(records).flat_map(|(key, reads)| Edge::of(key, reads)).chain(after_moves).collect()
+        readable(records).flat_map(|(key, reads)| Edge::from_reads(key, reads)).chain(after_moves).collect()
     }
 
     /// Returns the edges that lead to a stack.

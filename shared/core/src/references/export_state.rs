@@ -30,6 +30,7 @@ pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n Exp
     let mut exports = record.exported_names();
     let mut withdrawing = record.withdrawing();
     let mut moved = Vec::new();
+
     for name in names {
         if !importable.contains_key(name) {
             continue;
@@ -40,6 +41,7 @@ pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n Exp
             moved.push(name.to_owned());
         }
     }
+
     if !moved.is_empty() {
         record.set_published(outputs);
         record.set_export_names(&exports);
@@ -72,23 +74,25 @@ pub fn take_back(record: &mut Record) -> Vec<ExportName> {
 /// `earlier` are the exports that the run already found withdrawn. An earlier run may have deleted what their
 /// values name, so they stay withdrawn until a deploy publishes them anew (requirement E26).
 pub fn take_back_except(record: &mut Record, earlier: &[ExportName]) -> Vec<ExportName> {
-    let (left, back): (Map<String, Value>, Map<String, Value>) =
+    let (still_withdrawn, returning): (Map<String, Value>, Map<String, Value>) =
         record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(ExportName::borrowed(name)));
-    if back.is_empty() {
+    if returning.is_empty() {
         return Vec::new();
     }
+
     let mut outputs = record.outputs();
     let mut exports = record.exported_names();
-    let names: Vec<ExportName> = back.keys().map(ExportName::borrowed).cloned().collect();
-    for (name, value) in back {
+    let names: Vec<ExportName> = returning.keys().map(ExportName::borrowed).cloned().collect();
+    for (name, value) in returning {
         outputs.entry(name.clone()).or_insert(value);
         if record.says_exports() && !exports.contains(ExportName::borrowed(&name)) {
             exports.push(name.into());
         }
     }
+
     record.set_published(outputs);
     record.set_export_names(&exports);
-    record.set_withdrawing(left);
+    record.set_withdrawing(still_withdrawn);
     names
 }
 
@@ -99,8 +103,9 @@ pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[ExportName])
     take_back_except(record, earlier);
     unclaim(record);
     let Some(found) = found else { return };
-    let set = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
-    if set(record) == set(found) {
+
+    let names_in = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
+    if names_in(record) == names_in(found) {
         record.set_export_names(&found.exported_names());
     }
     if record.outputs() == found.outputs() {
@@ -110,7 +115,7 @@ pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[ExportName])
 
 /// Remembers the values that a deploy is about to change or remove, if consumers hold them without knowing what they name
 /// (requirement E48).
-pub fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
+pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
         let stays = published.outputs.get(&name).is_some_and(|new| same(new, &value));
@@ -134,11 +139,13 @@ fn remember(superseded: &mut Map<String, Value>, name: &ExportName, value: &Valu
 pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
     let mut superseded = Map::new();
     let current = record.importable();
+
     for (name, values) in record.superseded() {
-        for value in values.as_array().into_iter().flatten().filter(|value| current.get(&name) != Some(value))
-        {
-            if untraced.iter().any(|held| held.is(ExportName::borrowed(&name), value)) {
-                remember(&mut superseded, ExportName::borrowed(&name), value);
+        let export = ExportName::borrowed(&name);
+        for value in values.as_array().into_iter().flatten() {
+            let is_earlier = current.get(&name) != Some(value);
+            if is_earlier && untraced.iter().any(|held| held.is(export, value)) {
+                remember(&mut superseded, export, value);
             }
         }
     }
@@ -161,7 +168,11 @@ pub fn publish<'n>(
     let mut outputs = published.outputs.clone();
     let mut exports = published.export_names.clone();
     let mut superseded = record.superseded();
-    for name in hold.into_iter().filter(|name| !published.export_names.iter().any(|export| export == name)) {
+
+    for name in hold {
+        if published.export_names.contains(name) {
+            continue;
+        }
         match (before.get(name), withdrawn.get(name)) {
             (Some(value), _) if !published.outputs.contains_key(name) => {
                 outputs.insert(name.to_string(), value.clone());
@@ -171,15 +182,18 @@ pub fn publish<'n>(
             (None, None) => {}
         }
     }
+
     // Another order of the same names is no change (requirement E6).
     let set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
     if set(&recorded) != set(&exports) {
         record.set_export_names(&exports);
     }
+
     // The notes about secrets in held exports are kept.
     let mut texts = record.output_texts();
     texts.retain(|name, _| outputs.contains_key(name) && !published.outputs.contains_key(name));
     texts.extend(published.texts.clone());
+
     record.set_published(outputs);
     record.set_output_texts(texts);
     record.set_withdrawing(Map::new());
@@ -199,7 +213,7 @@ pub fn claim<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n Export
 }
 
 /// Removes the claims of a run that ends without publishing.
-pub fn unclaim(record: &mut Record) {
+pub(crate) fn unclaim(record: &mut Record) {
     record.set_claims(&[]);
 }
 
@@ -217,6 +231,7 @@ pub fn conflicts<'r>(
     dropped: &DroppedExports,
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
+    // Each entry has a name, its owner, and whether that owner has only claimed it.
     let mut taken: Vec<(ExportName, &RecordKey, bool)> = Vec::new();
     for (key, record) in records {
         if key == own || key.region != own.region {
@@ -229,6 +244,7 @@ pub fn conflicts<'r>(
             }
         }
     }
+
     taken.sort();
     let Some((_, owner, claimed)) = taken.first() else { return Ok(()) };
     let hint = if *claimed {
@@ -240,6 +256,7 @@ pub fn conflicts<'r>(
             owner.stack
         )
     };
+
     let describe = |(name, key, claimed): &(ExportName, &RecordKey, bool)| {
         format!("`{name}` is {} by {key}", if *claimed { "claimed" } else { "exported" })
     };
@@ -270,7 +287,7 @@ pub enum Producer<'r> {
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value
 /// (requirements E22, E25).
-pub fn recheck_export(
+pub(crate) fn recheck_export(
     key: &RecordKey,
     name: &ExportName,
     value: &Value,
@@ -304,7 +321,7 @@ pub fn lock_of(key: &RecordKey) -> RecordKey {
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] while another tool destroys the producer.
-pub fn check_producer_lock(key: &RecordKey, names: &[&ExportName], lock: Option<&Lock>) -> Result<()> {
+pub(crate) fn check_producer_lock(key: &RecordKey, names: &[&ExportName], lock: Option<&Lock>) -> Result<()> {
     let Some(lock) = lock else { return Ok(()) };
     if lock.execution().is_some() || lock.operation() != Some("destroy") {
         return Ok(());

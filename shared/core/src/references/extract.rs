@@ -20,7 +20,7 @@ use crate::timestamp::Timestamp;
 
 /// The version of [`RecordReferences::of`]. Increase it whenever an earlier extract of a record would let a run take
 /// away more than a new one.
-pub const EXTRACTOR: u64 = 1;
+pub(crate) const EXTRACTOR: u64 = 1;
 
 /// Returns the key of the extracts in the state bucket: `{prefix}/_index/{region}/references.json`.
 pub fn place(prefix: &str, region: &Region) -> String {
@@ -288,7 +288,7 @@ mod reads {
     use super::Reads;
     use crate::error::Result;
 
-    pub fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         reads: &Result<Reads>,
         serializer: S,
     ) -> std::result::Result<S::Ok, S::Error> {

@@ -16,6 +16,8 @@ pub fn of(record: &Record) -> Provenances {
     if record.version() > CURRENT_VERSION {
         return Provenances::new();
     }
+
+    // Records of earlier versions of cdkd have only the digests of the values, in `builtOn`.
     let mut holds = record.holds();
     for (name, digest) in record.deploy().map(|deploy| deploy.built_on).unwrap_or_default() {
         let values = holds.entry(name).or_default();
@@ -29,11 +31,14 @@ pub fn of(record: &Record) -> Provenances {
 
 /// Returns the names of the exports that a record lists as imports.
 fn imported(record: &Record) -> BTreeSet<ExportName> {
-    let strong = record.reads::<Import>().unwrap_or_default().into_iter().map(|import| import.export_name);
-    strong
-        .chain(record.reads::<CfnImport>().unwrap_or_default().into_iter().map(|import| import.export_name))
-        .map(ExportName::from)
-        .collect()
+    let mut names = BTreeSet::new();
+    for import in record.reads::<Import>().unwrap_or_default() {
+        names.insert(import.export_name.into());
+    }
+    for import in record.reads::<CfnImport>().unwrap_or_default() {
+        names.insert(import.export_name.into());
+    }
+    names
 }
 
 /// Returns what a stack holds with the values of a deploy, before its imports are on record.
@@ -48,31 +53,39 @@ pub(super) fn with(
     let leftovers = if Safeguard::ForgetEarlierValues.is_on() { leftovers } else { None };
     let mut before = of(record);
     let mut after = now.holds.clone();
-    for name in now
-        .imports
-        .iter()
-        .map(|import| import.export())
-        .chain(now.cfn_imports.iter().map(|import| import.export()))
-    {
+
+    // An import whose value is not known yet may get any.
+    let imports = now.imports.iter().map(Import::export);
+    for name in imports.chain(now.cfn_imports.iter().map(CfnImport::export)) {
         after.entry(name.to_string()).or_insert_with(|| vec![Provenance::unknown(None)]);
     }
+
     for name in imported(record) {
         let earlier = before.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
         let values = after.entry(name.into()).or_default();
+
         for mut held in earlier {
             if let Some(leftovers) = leftovers {
-                held.users.iter_mut().for_each(|users| users.retain(|id| leftovers.contains(id.as_str())));
+                if let Some(users) = &mut held.users {
+                    users.retain(|user| leftovers.contains(user.as_str()));
+                }
+
                 // If the users of a value are unknown, any leftover resource may still have it.
                 if held.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
                     continue;
                 }
             }
+
             let Some(same) = values.iter_mut().find(|known| known.value == held.value) else {
                 values.push(held);
                 continue;
             };
+
             // `None` stands for unknown users, so the union is known only if both sets are.
-            same.users = same.users.take().zip(held.users).map(|(one, other)| &one | &other);
+            same.users = match (same.users.take(), held.users) {
+                (Some(one), Some(other)) => Some(&one | &other),
+                _ => None,
+            };
             if leftovers.is_none() {
                 for (fingerprint, chain) in held.resources {
                     same.resources.entry(fingerprint).or_insert(chain);
@@ -88,6 +101,7 @@ pub(super) fn set(record: &mut Record, mut holds: Provenances) {
     let imported = imported(record);
     // A missing entry already means "any value", so an entry that says only that is not stored.
     holds.retain(|name, values| imported.contains(name.as_str()) && *values != [Provenance::unknown(None)]);
+
     // `builtOn` stands in for missing entries, so it must not bring back a value that has left.
     if let Some(mut deploy) = record.deploy() {
         let count = deploy.built_on.len();
@@ -100,6 +114,7 @@ pub(super) fn set(record: &mut Record, mut holds: Provenances) {
             record.set_deploy(&deploy);
         }
     }
+
     record.set_holds(holds);
 }
 

@@ -88,7 +88,7 @@ fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
 }
 
 /// Whether `text` contains `name`, but not as a part of a longer name: `jobs` is not in `jobs-dead`.
-pub fn contains_name(text: &str, name: &str) -> bool {
+pub(crate) fn contains_name(text: &str, name: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
     !name.is_empty()
         && text.match_indices(name).any(|(start, _)| {

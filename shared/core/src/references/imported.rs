@@ -282,7 +282,7 @@ impl From<FoundEntry> for FoundValue {
             value: entry.value,
             text: entry.text,
             provenance: entry.provenance,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: entry.may_be_stabilizing,
         }
     }
@@ -362,7 +362,7 @@ mod tests {
             value,
             text,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         let read = |output: &str, role: Option<&str>| OutputRead {
@@ -409,7 +409,7 @@ mod tests {
             value: json!("v"),
             text: None,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         let imported = Imported {

@@ -44,9 +44,11 @@ impl Reads {
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
+
         // `output_reads` gets the reads of both lists. One that is in both counts as a read from a stack of
         // cdkd.
         cfn_output_reads.retain(|read| output_reads.insert(read.0.clone()));
+
         Ok(Self {
             imports: record.reads()?.into_iter().collect(),
             output_reads,
@@ -110,7 +112,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         }
         Save::Undone { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
-        Save::Undone { found: None } | Save::Midway => unite(record, now, None, false),
+        Save::Undone { found: None } | Save::Midway => update_lists(record, now, None, false),
         Save::RolledBack if Reads::of(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge(record, &now.imports, true);
@@ -120,12 +122,12 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             holds::set(record, now.holds.clone());
             read_values::set(record, now.read_values.clone());
         }
-        Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
+        Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
             let nothing_left = record.pending_deletes().is_empty()
                 && record.resource_states().all(|(logical_id, _)| wanted.contains(logical_id))
                 && !passes_on_through_retired_export(record);
-            unite(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
+            update_lists(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
         }
         Save::Captured { users } => keep_captured(record, now, users),
     }
@@ -141,15 +143,24 @@ fn passes_on_through_retired_export(record: &Record) -> bool {
     values.any(|value| value.resources.values().any(|stacks| !stacks.is_empty()))
 }
 
-fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<ResourceAddress>>, replace: bool) {
+/// Puts on record what the stack reads `now`. With `replace`, earlier entries go, and otherwise they stay. `leftovers` are the
+/// resources that may still have earlier values. Without them, any resource may.
+fn update_lists(
+    record: &mut Record,
+    now: &Reads,
+    leftovers: Option<&BTreeSet<ResourceAddress>>,
+    replace: bool,
+) {
     // The values are computed before the lists change, because they depend on which entries were there
     // before.
     let held = holds::with(record, now, leftovers);
     let values = read_values::with(record, now, leftovers.is_some());
+
     merge(record, &now.imports, replace);
     merge_output_reads(record, now, replace);
     merge(record, &now.cfn_imports, replace);
     merge(record, &now.depends_on, replace);
+
     holds::set(record, held);
     read_values::set(record, values);
 }
@@ -157,16 +168,21 @@ fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<ResourceA
 /// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given.
 fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
     let held = holds::with(record, now, Some(users));
+
     let is_only_captured = |name: &ExportName| {
         let is_imported = now.imports.iter().any(|import| import.export_name == *name)
             || now.cfn_imports.iter().any(|import| import.export_name == *name);
         !is_imported && held.get(name).is_some_and(|values| !values.is_empty())
     };
-    let Ok(mut kept) = Reads::of(record) else { return unite(record, now, Some(users), false) };
+
+    // If the lists on record cannot be read, all their entries stay.
+    let Ok(mut kept) = Reads::of(record) else { return update_lists(record, now, Some(users), false) };
     kept.imports.retain(|import| is_only_captured(import.export()));
     kept.cfn_imports.retain(|import| is_only_captured(import.export()));
+
     merge(record, &(&kept.imports | &now.imports), true);
     merge(record, &(&kept.cfn_imports | &now.cfn_imports), true);
+
     // The record does not say which resources have read an output.
     merge_output_reads(record, now, false);
     holds::set(record, held);
@@ -183,16 +199,19 @@ fn merge_output_reads(record: &mut Record, now: &Reads, replace: bool) {
 fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, replace: bool) {
     let mut missing: BTreeSet<&E> = now.iter().collect();
     let mut list: Vec<Value> = record.raw_reads::<E>();
+
     list.retain(|raw| match E::from_value(raw) {
         // An entry that is listed twice is kept once.
         Some(entry) => missing.remove(&entry) || (!replace && !now.contains(&entry)),
         // The entry has an unknown form, but a resource may still use what it names.
         None => !replace,
     });
+
     list.extend(missing.into_iter().map(Entry::to_value));
     record.set_raw_reads::<E>(list);
 }
 
+/// Gives a list back what it had in the record as the run has found it.
 fn restore<E: Entry>(record: &mut Record, found: &Record) {
     record.set_raw_reads::<E>(found.raw_reads::<E>());
 }

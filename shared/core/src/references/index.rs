@@ -17,7 +17,7 @@ use crate::timestamp::Timestamp;
 use crate::value::same;
 
 /// The format version of the index that cdkd writes, and the only one that it reads.
-pub const INDEX_VERSION: u64 = 1;
+pub(crate) const INDEX_VERSION: u64 = 1;
 
 /// Returns the key of the index in the state bucket: `{prefix}/_index/{region}/exports.json`.
 pub fn place(prefix: &str, region: &Region) -> String {

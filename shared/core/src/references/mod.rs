@@ -30,7 +30,7 @@ pub mod index;
 pub mod origins;
 pub mod planned_stacks;
 pub mod proxy;
-pub mod read_values;
+pub(crate) mod read_values;
 pub mod readers;
 pub mod remains;
 pub mod removed;

@@ -31,13 +31,13 @@ pub fn values(record: &Record) -> Vec<(ExportName, Value)> {
 }
 
 /// Whether a record has a value without saying where it comes from, as those of earlier versions of cdkd and other tools do.
-pub fn lacks_any(record: &Record) -> bool {
+pub(crate) fn lacks_any(record: &Record) -> bool {
     values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }
 
 /// Returns the exports whose values name a resource of the stack's own that is no longer among the `existing` ones, by their
 /// fingerprints. Such a resource was deleted by hand.
-pub fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<ExportName> {
+pub(crate) fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<ExportName> {
     let is_gone = |(fingerprint, through): (&String, &Vec<String>)| {
         // A value that has come through other stacks names a resource of theirs, which this record cannot
         // have.

@@ -236,7 +236,7 @@ fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &Ex
         value: value.clone(),
         text: published.texts.get(name).cloned(),
         provenance: origins::find(origins, name, value).cloned(),
-        patch: false,
+        needs_index_patch: false,
         // Only the record of the producer tells.
         may_be_stabilizing: true,
     }))
@@ -249,7 +249,7 @@ fn ahead(Member { key, origins, .. }: &Member, name: &str, entry: &OutputEntry) 
             provenance: origins::find(origins, &name.into(), &value).cloned(),
             value,
             text: placeholders::note(&entry.value),
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         }),
         Err(_) => Ahead::After(key.clone()),
@@ -302,7 +302,7 @@ mod tests {
             value: json!("x"),
             text: None,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         assert_eq!(run.export(&key("C"), &"X".into()), Some(Ahead::Value(value)));
@@ -367,7 +367,7 @@ mod tests {
             value: json!("v"),
             text: None,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), Some(Ahead::Value(value)));

@@ -156,7 +156,7 @@ pub fn output_of_import(export: &ExportName) -> String {
 }
 
 impl Proxy {
-    pub fn of_template(template: &Value) -> Self {
+    pub fn from_template(template: &Value) -> Self {
         let keeps_id = template["Resources"][PLACEHOLDER]["Metadata"][KEEPS_ID] == true;
         let mut proxy = Self { keeps_id, ..Self::default() };
         for (key, output) in template["Outputs"].as_object().into_iter().flatten() {
@@ -374,9 +374,9 @@ mod tests {
         assert_eq!(proxy.outputs.keys().collect::<Vec<_>>(), ["Out", "PublishOutputA"]);
         let template = proxy.template("cdkd");
         assert!(is_proxy(&template));
-        assert_eq!(Proxy::of_template(&template), proxy);
+        assert_eq!(Proxy::from_template(&template), proxy);
         let released = proxy.template_with("cdkd", &json!({ "Resources": { "Q": {} } }));
-        assert!(!is_proxy(&released) && Proxy::of_template(&released) == proxy);
+        assert!(!is_proxy(&released) && Proxy::from_template(&released) == proxy);
     }
 
     #[test]

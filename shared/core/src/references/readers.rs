@@ -77,7 +77,7 @@ pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
 }
 
 /// Returns the reads whose values name resources that have moved to other stacks since, each with its new owner.
-pub fn of_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
+pub(crate) fn of_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
     let mut found = Vec::new();
     for (key, record) in records {
         let Some(record) = record.ok().filter(|record| !record.former_outputs.is_empty()) else { continue };
@@ -100,7 +100,7 @@ pub fn of<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Reader<'r>> 
 ///
 /// # Errors
 /// Returns `StrongReferenceScanIncomplete`.
-pub fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<()> {
+pub(crate) fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<()> {
     for (key, record) in records {
         if let Err(error) = record.and_then(|record| record.reads.as_ref()) {
             return Err(super::scan::incomplete(producer, key, error.message()));
@@ -114,7 +114,7 @@ pub fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<(
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
-pub fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Result<()> {
+pub(crate) fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Result<()> {
     if lock.and_then(Lock::operation) == Some("destroy") { Err(source_goes(source)) } else { Ok(()) }
 }
 
@@ -122,7 +122,7 @@ pub fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Result<()> 
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
-pub fn recheck_source(source: &RecordKey, now: Producer<'_>) -> Result<()> {
+pub(crate) fn recheck_source(source: &RecordKey, now: Producer<'_>) -> Result<()> {
     match now {
         Producer::Gone => Err(source_goes(source)),
         Producer::Now(record) if record.is_being_destroyed() => Err(source_goes(source)),

@@ -35,7 +35,7 @@ impl<'a> Address<'a> {
         text.split_once('#').map(|(stack, logical_id)| Self { stack, logical_id })
     }
 
-    pub fn of(state: &'a ResourceState) -> Option<Self> {
+    pub fn from_state(state: &'a ResourceState) -> Option<Self> {
         Self::parse(state.stack()?)
     }
 
@@ -50,9 +50,9 @@ impl<'a> Address<'a> {
 
 /// Whether a resource remains only because it [names others](crate::template::drawn_names). It leaves its stack before it changes,
 /// because CloudFormation could neither give secrets to its handler nor keep those of the response.
-pub fn remains_until_changed(state: &ResourceState) -> bool {
+pub(crate) fn remains_until_changed(state: &ResourceState) -> bool {
     let type_name = state.type_name();
-    Address::of(state).is_some() && schema::is_custom(type_name) && !facts(type_name).is_created_once
+    Address::from_state(state).is_some() && schema::is_custom(type_name) && !facts(type_name).is_created_once
 }
 
 fn prefix_of_outputs(logical_id: &str) -> String {
@@ -72,7 +72,7 @@ pub struct Remains {
 }
 
 impl Remains {
-    pub fn of_template(template: &Value) -> Self {
+    pub fn from_template(template: &Value) -> Self {
         let written: Option<Value> =
             template["Metadata"][WRITTEN].as_str().and_then(|text| text.parse().ok());
         let template = written.as_ref().unwrap_or(template);
@@ -88,7 +88,7 @@ impl Remains {
     ///
     /// # Errors
     /// Returns `CannotAdopt` if such a value is a secret that the record does not have.
-    pub fn of_adoption<'s>(
+    pub fn after_adoption<'s>(
         stack: &str,
         template: &Value,
         states: impl Iterator<Item = &'s ResourceState>,
@@ -96,7 +96,7 @@ impl Remains {
         let mut remains = Self::default();
         for state in states {
             let Some(Address { logical_id, .. }) =
-                Address::of(state).filter(|address| address.stack == stack)
+                Address::from_state(state).filter(|address| address.stack == stack)
             else {
                 continue;
             };
@@ -132,7 +132,8 @@ impl Remains {
     /// Corrects a record that says that a resource remains in the stack `name`, although that stack no longer has it.
     pub fn correct(&self, name: &str, record: &mut Record) {
         let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
-        let lost = record.resource_states().filter(|(_, state)| Address::of(state).is_some_and(is_lost));
+        let lost =
+            record.resource_states().filter(|(_, state)| Address::from_state(state).is_some_and(is_lost));
         let lost: Vec<_> = lost.map(|(id, state)| (id.to_owned(), state.clone())).collect();
         for (id, mut state) in lost {
             state.leave_stack();
@@ -148,7 +149,7 @@ impl Remains {
     pub fn check_release(&self, name: &str, record: &Record) -> Result<()> {
         let is_on_record = |logical_id: &str| {
             let place = Address { stack: name, logical_id };
-            record.resource_states().any(|(_, state)| Address::of(state) == Some(place))
+            record.resource_states().any(|(_, state)| Address::from_state(state) == Some(place))
         };
         let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
         let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
@@ -287,7 +288,7 @@ mod tests {
         state.set_properties(properties);
         let elsewhere = state.clone();
         state.set_stack("Shop#Db");
-        Remains::of_adoption("Shop", &template, [&state, &elsewhere].into_iter())
+        Remains::after_adoption("Shop", &template, [&state, &elsewhere].into_iter())
     }
 
     #[test]
@@ -297,8 +298,8 @@ mod tests {
         let resource = &template["Resources"]["Db"];
         assert_eq!(resource["Properties"], json!({ "Port": "27017", "Subnets": "group-1" }));
         assert_eq!((&resource["DeletionPolicy"], &resource["DependsOn"]), (&json!("Retain"), &Value::Null));
-        assert!(is_proxy(&template) && Proxy::of_template(&template).is_empty());
-        assert_eq!(Remains::of_template(&template), remains);
+        assert!(is_proxy(&template) && Proxy::from_template(&template).is_empty());
+        assert_eq!(Remains::from_template(&template), remains);
         assert_eq!(cluster(json!({ "Subnets": MASK })).unwrap_err().code(), Code::CannotAdopt);
     }
 
@@ -316,7 +317,7 @@ mod tests {
             (&of_import["Transform"], &of_import["Resources"]),
             (&Value::Null, &processed["Resources"])
         );
-        assert_eq!(Remains::of_template(&of_import), remains);
+        assert_eq!(Remains::from_template(&of_import), remains);
     }
 
     #[test]

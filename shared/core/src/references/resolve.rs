@@ -30,7 +30,7 @@ pub struct FoundValue {
     /// Where the value comes from, if the record says so.
     pub provenance: Option<Provenance>,
     /// Whether the index lacks this value and has to be corrected.
-    pub patch: bool,
+    pub needs_index_patch: bool,
     /// Whether AWS may still work on a resource of the producer, so that an importer has to look at its record.
     pub may_be_stabilizing: bool,
 }
@@ -51,19 +51,38 @@ impl FoundValue {
         record: &Record,
         name: &ExportName,
         value: Value,
-        patch: bool,
+        needs_index_patch: bool,
     ) -> Self {
         let text = record.output_texts().shift_remove(name);
         let provenance = origins::find(record.origins(), name, &value).cloned();
         let may_be_stabilizing = record.resource_states().any(|(_, state)| state.stabilizing().is_some());
-        Self { producer: producer.clone(), value, text, provenance, patch, may_be_stabilizing }
+        Self { producer: producer.clone(), value, text, provenance, needs_index_patch, may_be_stabilizing }
+    }
+
+    /// Does the same for an export that a scan has found, because the index has missed it.
+    fn from_scan(producer: &RecordKey, record: &RecordReferences, name: &ExportName, value: &Value) -> Self {
+        Self {
+            producer: producer.clone(),
+            value: value.clone(),
+            text: record.texts.get(name).cloned(),
+            provenance: origins::find(&record.origins, name, value).cloned(),
+            needs_index_patch: true,
+            // A scan does not read the resources of a record.
+            may_be_stabilizing: true,
+        }
     }
 
     /// Returns where the value comes from, as a consumer sees it.
     pub fn passed_on(&self) -> Provenance {
-        let mut provenance =
-            self.provenance.clone().unwrap_or_else(|| Provenance::unknown(Some(digest(&self.value))));
-        provenance.resources.values_mut().for_each(|chain| chain.insert(0, self.producer.stack.to_string()));
+        let mut provenance = match &self.provenance {
+            Some(provenance) => provenance.clone(),
+            None => Provenance::unknown(Some(digest(&self.value))),
+        };
+
+        // For the consumer, each resource has come through one more stack.
+        for chain in provenance.resources.values_mut() {
+            chain.insert(0, self.producer.stack.to_string());
+        }
         provenance
     }
 
@@ -78,10 +97,13 @@ impl FoundValue {
     /// is (requirement G6).
     pub fn node(&self, name: &str) -> Result<Node> {
         let Some(text) = self.value.as_str() else { return Ok(Node::literal(&self.value)) };
+
+        // The note says which pieces of the text are secrets. Notes are kept by JSON pointer, and the empty one is the whole value.
         let notes = self.text.as_ref().map(|note| json!({ "": note }));
         let Node::Text(pieces) = placeholders::lift(&self.value, notes.as_ref()) else {
             return Ok(Node::text(text));
         };
+
         let mut out = Text::default();
         for piece in pieces.pieces() {
             match piece {
@@ -95,6 +117,7 @@ impl FoundValue {
         Ok(Node::Text(out))
     }
 
+    /// Returns the error for a value of which the record has only a mask.
     fn masked(&self, name: &ExportName) -> Error {
         let producer = &self.producer;
         Error::new(
@@ -160,6 +183,7 @@ impl Resolver {
                 && !dropped.contains(&(entry.producer.clone(), name.to_owned()));
             served.then_some(State::Hit { producer: entry.producer, value: entry.value })
         };
+
         let names =
             names.into_iter().map(|name| (name.to_owned(), hit(name).unwrap_or(State::Miss))).collect();
         Self {
@@ -175,12 +199,13 @@ impl Resolver {
 
     /// Returns the producers whose records have to be read, each of them once.
     pub fn producers(&self) -> BTreeSet<RecordKey> {
-        self.names
-            .values()
-            .filter_map(
-                |state| if let State::Hit { producer, .. } = state { Some(producer.clone()) } else { None },
-            )
-            .collect()
+        let mut producers = BTreeSet::new();
+        for state in self.names.values() {
+            if let State::Hit { producer, .. } = state {
+                producers.insert(producer.clone());
+            }
+        }
+        producers
     }
 
     /// Verifies the hits on a producer with its record, which is `None` if there is none. A name that the
@@ -190,23 +215,27 @@ impl Resolver {
     /// name comes first (requirement E1). So does a hit on an export that is only held, because it may have
     /// moved (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
-        let held = record.and_then(Record::deploy).unwrap_or_default().held_exports;
+        let held_exports = record.and_then(Record::deploy).unwrap_or_default().held_exports;
+
         for (name, state) in &mut self.names {
-            let State::Hit { producer, value } = state else { continue };
+            let State::Hit { producer, value: indexed } = state else { continue };
             if producer != key {
                 continue;
             }
-            let now = record
-                .filter(|record| record.says_exports() && !held.iter().any(|held| held == name.as_str()));
-            *state = match now.and_then(|record| Some((record, record.export(name)?))) {
-                Some((record, now)) => {
-                    self.retired
-                        .extend(record.retired_exports().into_keys().filter(|retired| retired == name));
-                    let patch = now != *value;
-                    State::Found(FoundValue::on_record(key, record, name, now, patch))
+
+            if let Some(record) = record
+                && record.says_exports()
+                && !held_exports.iter().any(|held| held == name.as_str())
+                && let Some(value) = record.export(name)
+            {
+                if record.retired_exports().contains_key(name) {
+                    self.retired.insert(name.clone());
                 }
-                None => State::Miss,
-            };
+                let is_index_stale = value != *indexed;
+                *state = State::Found(FoundValue::on_record(key, record, name, value, is_index_stale));
+            } else {
+                *state = State::Miss;
+            }
         }
     }
 
@@ -230,47 +259,45 @@ impl Resolver {
         if misses.is_empty() {
             return Ok(());
         }
+
+        // Several records may have a name, for example while it moves. The one with the lowest rank counts.
         let mut found: BTreeMap<ExportName, (Rank<'_>, FoundValue)> = BTreeMap::new();
         for (key, record) in records {
             if key.region != self.own.region {
                 continue;
             }
-            let record = record.map_err(|error| self.incomplete(key, &misses, error))?;
-            if *key != self.own {
-                let unpublished = record.claims.iter().chain(&record.withdrawing);
-                self.unpublished.extend(unpublished.map(|name| (name.clone(), key.clone())));
+
+            let record = record.map_err(|error| self.incomplete_scan(key, &misses, error))?;
+            if *key == self.own {
+                self.own_names.extend(record.exports.keys().cloned());
+                continue;
             }
+
+            // These names and those in `exported` only help to explain a name that is not found.
+            for name in record.claims.iter().chain(&record.withdrawing) {
+                self.unpublished.insert(name.clone(), key.clone());
+            }
+
             for (name, value) in &record.exports {
-                if *key == self.own {
-                    self.own_names.insert(name.clone());
-                    continue;
-                }
                 if self.dropped.contains(&(key.clone(), name.clone())) {
                     continue;
                 }
-                let rank = precedence(key, record, name);
-                if misses.contains(name) && found.get(name).is_none_or(|(best, _)| rank < *best) {
-                    let text = record.texts.get(name).cloned();
-                    let provenance = origins::find(&record.origins, name, value).cloned();
-                    let one = FoundValue {
-                        producer: key.clone(),
-                        value: value.clone(),
-                        text,
-                        provenance,
-                        patch: true,
-                        // A scan does not read the resources of a record.
-                        may_be_stabilizing: true,
-                    };
-                    if record.retired.contains_key(name) {
-                        self.retired.insert(name.clone());
-                    } else {
-                        self.retired.remove(name);
-                    }
-                    found.insert(name.clone(), (rank, one));
-                }
                 self.exported.insert(name.clone());
+
+                let rank = precedence(key, record, name);
+                if !misses.contains(name) || found.get(name).is_some_and(|(best, _)| *best <= rank) {
+                    continue;
+                }
+
+                if record.retired.contains_key(name) {
+                    self.retired.insert(name.clone());
+                } else {
+                    self.retired.remove(name);
+                }
+                found.insert(name.clone(), (rank, FoundValue::from_scan(key, record, name, value)));
             }
         }
+
         for name in misses {
             let state = found.remove(&name).map_or(State::Absent, |(_, found)| State::Found(found));
             self.names.insert(name, state);
@@ -278,7 +305,8 @@ impl Resolver {
         Ok(())
     }
 
-    fn incomplete(&self, key: &RecordKey, names: &BTreeSet<ExportName>, error: &Error) -> Error {
+    /// Returns the error for a record that cannot be read, and that may export one of the missing names.
+    fn incomplete_scan(&self, key: &RecordKey, names: &BTreeSet<ExportName>, error: &Error) -> Error {
         let names = quoted(names.iter());
         let own = &self.own;
         let why = error.message();
@@ -313,10 +341,12 @@ impl Resolver {
         let error = Error::new(Code::ExportNotFound, message)
             .detail("export", name)
             .detail("region", region.as_str());
+
         if self.own_names.contains(name) {
             return error
                 .hint(format!("`{stack}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack"));
         }
+
         let gives_up = |(key, given): &&(RecordKey, ExportName)| given == name && key.region == *region;
         if let Some((key, _)) = self.dropped.iter().find(gives_up) {
             let message = format!(
@@ -326,12 +356,14 @@ impl Resolver {
                 format!("keep the export in `{}`, or remove the import in the same execution", key.stack);
             return error.with_message(message).hint(hint);
         }
+
         if let Some(key) = self.unpublished.get(name) {
             return error.hint(format!(
                 "a run of `{}` has begun to add, change or remove it; wait for the end of that run, or deploy that stack again",
                 key.stack
             ));
         }
+
         error.hint(
                 "deploy the stack that exports it first, or in the same execution; `Fn::GetStackOutput` reads from \
                  another region",
@@ -367,29 +399,23 @@ pub fn output(
 /// # Errors
 /// Returns [`Code::OutputNotFound`] if the record has no such output, or if a run is taking it away.
 pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<FoundValue> {
+    let unavailable =
+        |why: &str| output_not_found(source, &name.into(), format!("{source} has no output `{name}`: {why}"));
+
     if record.is_being_destroyed() {
-        let why = "it is being destroyed, or its destroy has failed half way";
-        return Err(output_not_found(
-            source,
-            &name.into(),
-            format!("{source} has no output `{name}`: {why}"),
-        ));
+        return Err(unavailable("it is being destroyed, or its destroy has failed half way"));
     }
-    let mut outputs = record.outputs();
     let withdrawing = record.withdrawing();
-    outputs.retain(|name, _| !withdrawing.contains_key(name));
-    if let Some(value) = outputs.shift_remove(name) {
-        return Ok(FoundValue::on_record(source, record, &name.into(), value, false));
-    }
     if withdrawing.contains_key(name) {
-        let why = "a run is removing it, or a destroy has failed half way";
-        return Err(output_not_found(
-            source,
-            &name.into(),
-            format!("{source} has no output `{name}`: {why}"),
-        ));
+        return Err(unavailable("a run is removing it, or a destroy has failed half way"));
     }
-    Err(no_such_output(source, name, outputs.keys().map(String::as_str)))
+
+    let mut outputs = record.outputs();
+    outputs.retain(|name, _| !withdrawing.contains_key(name));
+    match outputs.shift_remove(name) {
+        Some(value) => Ok(FoundValue::on_record(source, record, &name.into(), value, false)),
+        None => Err(no_such_output(source, name, outputs.keys().map(String::as_str))),
+    }
 }
 
 /// Returns the error for an output that a stack does not have. `names` are those that it has.
@@ -493,7 +519,7 @@ mod tests {
         resolver.verify(&key("P"), Some(&producer("P", &["X", "Y"])));
         resolver.verify(&key("Q"), Some(&producer("Q", &["Z"])));
         assert!(resolver.misses().is_empty() && resolver.producers().is_empty());
-        assert_eq!(resolver.all_found().filter(|(_, found)| found.patch).count(), 0);
+        assert_eq!(resolver.all_found().filter(|(_, found)| found.needs_index_patch).count(), 0);
         assert_eq!(
             resolver.found(&"Z".into()).unwrap().import(&"Z".into()),
             Import { export_name: "Z".into(), source_stack: "Q".into(), source_region: "us-east-1".into() }
@@ -507,7 +533,7 @@ mod tests {
         let mut stale = resolver(&["X"], &old);
         stale.verify(&key("P"), Some(&producer("P", &["X"])));
         let found = stale.found(&"X".into()).unwrap();
-        assert_eq!((&found.value, found.patch), (&json!("value-of-X"), true));
+        assert_eq!((&found.value, found.needs_index_patch), (&json!("value-of-X"), true));
 
         // If the producer is gone, lacks the export or is withdrawing it, another stack may export the name.
         let mut withdrawing = producer("P", &["X"]);
@@ -521,7 +547,7 @@ mod tests {
             let mut elsewhere = resolver.clone();
             scan(&mut elsewhere, &records).unwrap();
             let found = elsewhere.found(&"X".into()).unwrap();
-            assert_eq!((&found.producer, found.patch), (&key("Q"), true));
+            assert_eq!((&found.producer, found.needs_index_patch), (&key("Q"), true));
             scan(&mut resolver, &records[1..]).unwrap();
             assert_eq!((resolver.found(&"X".into()), resolver.absent()), (None, vec![&"X".into()]));
         }
@@ -647,7 +673,7 @@ mod tests {
             value: value.clone(),
             text: None,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         let node = found.node("X").unwrap();
@@ -659,7 +685,7 @@ mod tests {
             value: json!(0),
             text: None,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         assert_eq!(number.node("X").unwrap(), Node::literal(&json!(0)));
@@ -704,7 +730,7 @@ mod tests {
             value: json!("x ***"),
             text: None,
             provenance: None,
-            patch: false,
+            needs_index_patch: false,
             may_be_stabilizing: false,
         };
         let error = masked.node("X").unwrap_err();

@@ -115,7 +115,7 @@ impl Scan {
     }
 
     /// Returns the exports that consumers `inside` the run import.
-    pub fn exports_within(&self, inside: impl Fn(&Consumer) -> bool) -> BTreeSet<ExportName> {
+    pub(crate) fn exports_within(&self, inside: impl Fn(&Consumer) -> bool) -> BTreeSet<ExportName> {
         self.consumers
             .iter()
             .filter(|consumer| inside(consumer))
@@ -349,7 +349,7 @@ pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Er
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError` if a scan found consumers (requirement E34).
-pub fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
+pub(crate) fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
     let in_use: Vec<(&RecordKey, &Scan)> =
         scans.iter().filter(|(_, scan)| !scan.consumers.is_empty()).collect();
     let Some((first, _)) = in_use.first() else { return Ok(()) };

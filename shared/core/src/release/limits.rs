@@ -18,7 +18,7 @@ use crate::template::for_cloudformation::in_ascii;
 const LONGEST_TEMPLATE: usize = 1_000_000;
 
 /// Whether a template should be [packed](pack). It may still get the content of a proxy stack.
-pub fn is_large(template: &Value) -> bool {
+pub(crate) fn is_large(template: &Value) -> bool {
     in_ascii(template).len() > LONGEST_TEMPLATE / 2
 }
 
@@ -41,7 +41,7 @@ pub fn unpack(value: &Value) -> Option<Value> {
 }
 
 /// Refuses a template that CloudFormation would not take.
-pub fn check_length(key: &RecordKey, template: &Value) -> Result<()> {
+pub(crate) fn check_length(key: &RecordKey, template: &Value) -> Result<()> {
     let length = in_ascii(template).len();
     if length <= LONGEST_TEMPLATE {
         return Ok(());

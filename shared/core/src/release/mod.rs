@@ -313,7 +313,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
             "deploy the app once more with cdkd",
         );
     }
-    if Address::of(state) == Some(place) {
+    if Address::from_state(state) == Some(place) {
         return Ok(Way::Stay);
     }
     if type_name == NESTED {
@@ -325,7 +325,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
             "remove the wait condition from the app, and deploy it once more with cdkd",
         );
     }
-    if let Some(Address { stack, logical_id: former }) = Address::of(state) {
+    if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
         return refused(
             format!(
                 "`{logical_id}` of {key} has remained in the stack `{stack}` of CloudFormation as `{former}`, and cannot move there"

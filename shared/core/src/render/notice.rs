@@ -60,7 +60,7 @@ pub struct Notice {
 
 impl Notice {
     /// Warns that a stack will be destroyed. `date` is when it expires.
-    pub fn of_expiry(key: &RecordKey, date: &str) -> Self {
+    pub fn for_expiry(key: &RecordKey, date: &str) -> Self {
         let title = cut(&format!("{} expires at {date}", key.stack), TITLE);
         let facts = format!(
             "{key} expires at {date}. It is destroyed then, unless it has termination protection or other stacks import from it."
@@ -77,7 +77,7 @@ impl Notice {
 
     /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, one that has
     /// stopped for a question, or a search for secrets or changes, which has alarms of its own.
-    pub fn of(run: &Run, ended: &EndedExecution) -> Option<Self> {
+    pub fn for_run(run: &Run, ended: &EndedExecution) -> Option<Self> {
         let input = parse(ended.input.as_deref());
         let output = parse(ended.output.as_deref());
         if run.operation.only_examines() || asks_for_dry_run(&input) || ended.has_stopped_to_ask(&input) {
@@ -240,7 +240,7 @@ mod tests {
             };
 
             assert_eq!(ended.needs_attention(), is_reported, "{ended:?}");
-            assert_eq!(Notice::of(&run("deploy"), &ended).is_some(), is_reported, "{ended:?}");
+            assert_eq!(Notice::for_run(&run("deploy"), &ended).is_some(), is_reported, "{ended:?}");
         }
     }
 
@@ -271,7 +271,7 @@ mod tests {
             ("scrub", ended("SUCCEEDED", json!({}), json!({})), None),
         ];
         for (machine, ended, expected) in table {
-            let notice = Notice::of(&run(machine), &ended);
+            let notice = Notice::for_run(&run(machine), &ended);
             assert_eq!(notice.as_ref().map(|notice| notice.title.as_str()), expected);
         }
     }
@@ -286,7 +286,7 @@ mod tests {
             cause: Some(cause.to_string()),
             ..ended("FAILED", json!({ "startedBy": "ada" }), Value::Null)
         };
-        let notice = Notice::of(&run("deploy"), &failed).unwrap();
+        let notice = Notice::for_run(&run("deploy"), &failed).unwrap();
         assert_eq!(notice.title, "Could not deploy Wb", "a subject has ASCII alone");
         assert_eq!(
             notice.text,
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "ProvisioningFailed");
 
         let long = EndedExecution { cause: Some("x".repeat(50_000)), ..failed };
-        let notice = Notice::of(&run("deploy"), &long).unwrap();
+        let notice = Notice::for_run(&run("deploy"), &long).unwrap();
         let description = notice.chat["content"]["description"].as_str().unwrap();
         assert!(description.len() <= DESCRIPTION && description.ends_with("..."));
     }
@@ -307,7 +307,8 @@ mod tests {
         let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
         let output = json!({ "outcome": "destroyed", "stacks": [stack] });
         let notice =
-            Notice::of(&run("destroy"), &ended("SUCCEEDED", json!({ "retainAll": true }), output)).unwrap();
+            Notice::for_run(&run("destroy"), &ended("SUCCEEDED", json!({ "retainAll": true }), output))
+                .unwrap();
         assert_eq!(notice.title, "Stopped managing Web");
         assert_eq!(notice.text, "Web (eu-west-1): no longer managed, kept in AWS");
         assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "destroyed");

@@ -45,7 +45,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
 ];
 
 /// How ARNs of `AppSync` begin that early versions of the command line tool have recorded, without region and account.
-pub const UNLOCATED_APPSYNC: &str = "arn:aws:appsync:*:*:";
+pub(crate) const UNLOCATED_APPSYNC: &str = "arn:aws:appsync:*:*:";
 
 fn api_arn(parts: &[&str]) -> Option<(&'static str, String)> {
     let [api] = parts else { return None };

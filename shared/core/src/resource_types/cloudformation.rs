@@ -3,7 +3,7 @@
 use super::{ORDINARY, ServiceDelete, TypeFacts};
 
 /// The custom resource of CDK's `CfnJson`. Its attribute `Value` is the parsed property, an object that no probe could tell.
-pub const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
+pub(crate) const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::CDK::Metadata", is_passed_over: Some(|_| true), ..ORDINARY },
@@ -46,9 +46,9 @@ pub const APPLICATION: &str = "AWS::Serverless::Application";
 pub const MACRO: &str = "AWS::CloudFormation::Macro";
 
 /// A wait condition, which stands in the single-resource stack of its handle.
-pub const WAIT_CONDITION: &str = "AWS::CloudFormation::WaitCondition";
+pub(crate) const WAIT_CONDITION: &str = "AWS::CloudFormation::WaitCondition";
 
 /// Whether the macro of the Serverless Application Model has to turn a resource of a type into others before cdkd can deploy it.
-pub fn is_for_sam(type_name: &str) -> bool {
+pub(crate) fn is_for_sam(type_name: &str) -> bool {
     type_name.starts_with("AWS::Serverless::") && type_name != APPLICATION
 }

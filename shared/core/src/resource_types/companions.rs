@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 #[derive(Debug)]
-pub struct Companion {
+pub(crate) struct Companion {
     pub type_name: &'static str,
     /// The type of the resource on which the handler works.
     pub target_type: &'static str,
@@ -18,7 +18,7 @@ pub struct Companion {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnDelete {
+pub(crate) enum OnDelete {
     KeepsData,
     /// The handler empties the target, and exists only so that the target can be deleted.
     EmptiesForDelete,
@@ -80,18 +80,18 @@ pub(super) const COMPANIONS: &[Companion] = &[
     },
 ];
 
-pub fn companion(type_name: &str) -> Option<&'static Companion> {
+pub(crate) fn companion(type_name: &str) -> Option<&'static Companion> {
     COMPANIONS.iter().find(|companion| companion.type_name == type_name)
 }
 
 impl Companion {
     /// Whether a delete removes the resource itself, and not only data in it.
-    pub fn deletes_target(&self, properties: &Value) -> bool {
+    pub(crate) fn deletes_target(&self, properties: &Value) -> bool {
         self.target_type == "AWS::Logs::LogGroup" && (self.on_delete)(properties) == OnDelete::DeletesData
     }
 
     /// Whether two sets of properties make the handler work on the same part of the same resource.
-    pub fn has_same_target(&self, one: &Value, other: &Value) -> bool {
+    pub(crate) fn has_same_target(&self, one: &Value, other: &Value) -> bool {
         self.part.iter().chain([&self.target]).all(|name| one[name] == other[name])
     }
 }

@@ -5,8 +5,8 @@ use serde_json::json;
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
 use crate::resource_types::Service;
 
-pub const ECS_SERVICE: &str = "AWS::ECS::Service";
-pub const TASK_DEFINITION: &str = "AWS::ECS::TaskDefinition";
+pub(crate) const ECS_SERVICE: &str = "AWS::ECS::Service";
+pub(crate) const TASK_DEFINITION: &str = "AWS::ECS::TaskDefinition";
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {

@@ -62,7 +62,7 @@ pub fn holds_data(type_name: &str) -> bool {
 
 /// Whether an app needs the data that a resource holds. It works as well with an empty log group, which is often named after
 /// its writer and so cannot outlast that.
-pub fn holds_data_of_app(type_name: &str) -> bool {
+pub(crate) fn holds_data_of_app(type_name: &str) -> bool {
     holds_data(type_name) && type_name != "AWS::Logs::LogGroup"
 }
 

@@ -60,12 +60,12 @@ pub(super) const TYPES: &[TypeFacts] = &[
 ];
 
 /// Whether an attribute is the stream of a table. A table whose stream has another view type has another stream.
-pub fn is_table_stream(type_name: &str, attribute: &str) -> bool {
+pub(crate) fn is_table_stream(type_name: &str, attribute: &str) -> bool {
     attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::")
 }
 
 /// Whether a change of this property of a table may give it another stream.
-pub fn decides_stream(property: &str) -> bool {
+pub(crate) fn decides_stream(property: &str) -> bool {
     property == "StreamSpecification"
 }
 

@@ -20,12 +20,12 @@ const LINKS: &[(&str, &str, &[&str])] = &[
 ];
 
 /// Whether a resource of this type can have only one owner.
-pub fn is_exclusive(type_name: &str) -> bool {
+pub(crate) fn is_exclusive(type_name: &str) -> bool {
     LINKS.iter().any(|(exclusive, ..)| *exclusive == type_name)
 }
 
 /// Returns the owner to which a resource of the type `link` gives one of the type `exclusive` that it uses.
-pub fn owner_through(exclusive: &str, link: &str, properties: &Value) -> Option<String> {
+pub(crate) fn owner_through(exclusive: &str, link: &str, properties: &Value) -> Option<String> {
     let (.., names) = LINKS.iter().find(|(first, second, _)| *first == exclusive && *second == link)?;
     let values: Vec<&str> = names.iter().map(|name| properties[name].as_str().unwrap_or_default()).collect();
     let owner = values.join("|");

@@ -49,12 +49,12 @@ const OPENING: &[(&str, &str, &str)] = &[
 ];
 
 /// Returns the settings that open a resource of a type to everybody, as JSON pointers with their values.
-pub fn open_settings(type_name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn open_settings(type_name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     OPENING.iter().filter(move |(name, ..)| *name == type_name).map(|(_, pointer, value)| (*pointer, *value))
 }
 
 /// Returns the properties in which each new item is a permission. The list is empty if the resource as a whole is one.
-pub fn granting_properties(type_name: &str) -> Option<&'static [&'static str]> {
+pub(crate) fn granting_properties(type_name: &str) -> Option<&'static [&'static str]> {
     GRANTING.iter().find(|(name, _)| *name == type_name).map(|(_, properties)| *properties)
 }
 

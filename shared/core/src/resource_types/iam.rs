@@ -150,7 +150,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
 ];
 
 /// Whether a type is one of IAM, with or without an entry.
-pub fn is_of_iam(type_name: &str) -> bool {
+pub(crate) fn is_of_iam(type_name: &str) -> bool {
     type_name.starts_with("AWS::IAM::")
 }
 

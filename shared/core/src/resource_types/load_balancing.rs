@@ -44,6 +44,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
 ];
 
 /// Whether a property is one of the lists of settings that load balancers and their parts have.
-pub fn is_list_of_settings(type_name: &str, property: &str) -> bool {
+pub(crate) fn is_list_of_settings(type_name: &str, property: &str) -> bool {
     property.ends_with("Attributes") && type_name.starts_with("AWS::ElasticLoadBalancingV2::")
 }

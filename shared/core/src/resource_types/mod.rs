@@ -47,26 +47,30 @@ mod tests;
 mod updates;
 mod values;
 
-pub use appsync::UNLOCATED_APPSYNC;
-pub use cloudformation::{APPLICATION, CFN_JSON, MACRO, WAIT_CONDITION, is_for_sam};
-pub use companions::{Companion, OnDelete, companion};
+pub(crate) use appsync::UNLOCATED_APPSYNC;
+pub use cloudformation::{APPLICATION, MACRO};
+pub(crate) use cloudformation::{CFN_JSON, WAIT_CONDITION, is_for_sam};
+pub(crate) use companions::{OnDelete, companion};
 pub use console::console_link;
-pub use containers::{ECS_SERVICE, TASK_DEFINITION};
-pub use data::{holds_data, holds_data_of_app};
-pub use databases::{decides_stream, is_table_stream};
-pub use exclusive::{is_exclusive, owner_through};
-pub use grants::{granting_properties, open_settings};
-pub use iam::is_of_iam;
-pub use load_balancing::is_list_of_settings;
-pub use on_demand::OnDemand;
-pub use parts::is_deleted_with;
-pub use passive::{attached_roles, is_passive};
+pub(crate) use containers::{ECS_SERVICE, TASK_DEFINITION};
+pub use data::holds_data;
+pub(crate) use data::holds_data_of_app;
+pub(crate) use databases::{decides_stream, is_table_stream};
+pub(crate) use exclusive::{is_exclusive, owner_through};
+pub(crate) use grants::{granting_properties, open_settings};
+pub(crate) use iam::is_of_iam;
+pub(crate) use load_balancing::is_list_of_settings;
+pub(crate) use on_demand::OnDemand;
+pub(crate) use parts::is_deleted_with;
+pub(crate) use passive::attached_roles;
+pub use passive::is_passive;
 pub use snapshots::{Snapshot, snapshot};
-pub use updates::{PatchFailure, has_working_updates, is_instruction, known_failure};
+pub(crate) use updates::{PatchFailure, has_working_updates, is_instruction, known_failure};
+pub use values::{Conditional, Expansion, Properties, Service, Suffix};
+pub use values::{DeleteAction, ListedItem};
+pub(crate) use values::{DeleteOptions, IdentifierPart, Identifiers, UnrecordedArn, Warning};
 pub use values::{
-    Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
-    IntermediateState, ListedItem, ListedResources, Naming, Properties, Service, ServiceDelete, Suffix,
-    ToleratedRefusal, ToolId, UnrecordedArn, Warning,
+    Embedded, Grant, IntermediateState, ListedResources, Naming, ServiceDelete, ToleratedRefusal, ToolId,
 };
 
 static SERVICES: &[&[TypeFacts]] = &[

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 /// A store that AWS has on demand, while its template gives it a capacity and leaves the mode to its default. AWS ignores a capacity
 /// unless the same update ends that mode.
-pub struct OnDemand {
+pub(crate) struct OnDemand {
     pub mode_property: &'static str,
     pub mode: Value,
     pub capacity_property: &'static str,

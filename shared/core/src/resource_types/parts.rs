@@ -11,6 +11,6 @@ const PARTS: [(&str, &[&str]); 5] = [
 ];
 
 /// Whether AWS deletes a resource of the type `part` together with the one of the type `whole` that it belongs to.
-pub fn is_deleted_with(part: &str, whole: &str) -> bool {
+pub(crate) fn is_deleted_with(part: &str, whole: &str) -> bool {
     PARTS.iter().any(|(of, parts)| *of == whole && parts.contains(&part))
 }

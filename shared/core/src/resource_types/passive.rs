@@ -82,7 +82,7 @@ pub fn is_passive(type_name: &str, properties: &Value) -> bool {
 }
 
 /// Returns the roles to which a policy or an instance profile attaches itself, as the template writes them.
-pub fn attached_roles(properties: &Value) -> &[Value] {
+pub(crate) fn attached_roles(properties: &Value) -> &[Value] {
     match &properties["Roles"] {
         Value::Null => &[],
         Value::Array(roles) => roles,

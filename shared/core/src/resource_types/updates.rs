@@ -44,7 +44,7 @@ const INSTRUCTIONS: &[(&str, &[&str])] = &[
 ];
 
 /// Whether AWS stores nothing for a property, so that its removal needs no update.
-pub fn is_instruction(type_name: &str, property: &str) -> bool {
+pub(crate) fn is_instruction(type_name: &str, property: &str) -> bool {
     INSTRUCTIONS.iter().any(|(name, properties)| *name == type_name && properties.contains(&property))
 }
 
@@ -54,12 +54,12 @@ fn measured() -> impl Iterator<Item = &'static str> {
 
 /// How Cloud Control fails at an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PatchFailure {
+pub(crate) enum PatchFailure {
     Refusal,
     WrongResult,
 }
 
-pub fn known_failure(type_name: &str, before: &Value, desired: &Value) -> Option<PatchFailure> {
+pub(crate) fn known_failure(type_name: &str, before: &Value, desired: &Value) -> Option<PatchFailure> {
     let mut entries = FAILING.iter().filter(|(name, _)| *name == type_name);
 
     entries.find_map(|(_, updates)| match updates {
@@ -71,7 +71,7 @@ pub fn known_failure(type_name: &str, before: &Value, desired: &Value) -> Option
 }
 
 /// Whether Cloud Control is known to update a type.
-pub fn has_working_updates(type_name: &str) -> bool {
+pub(crate) fn has_working_updates(type_name: &str) -> bool {
     type_name == PARAMETER || measured().any(|name| name == type_name)
 }
 

@@ -145,19 +145,19 @@ pub enum ToolId {
 pub type Conditional = (&'static str, Option<(&'static str, &'static [&'static str])>);
 
 /// Takes the physical id and the model, and returns the name and the value of a part of the identifier.
-pub type IdentifierPart = for<'r> fn(&'r str, &'r Value) -> Option<(&'static str, &'r str)>;
+pub(crate) type IdentifierPart = for<'r> fn(&'r str, &'r Value) -> Option<(&'static str, &'r str)>;
 
 /// Takes the physical id and the properties, and returns identifiers for a [`DeleteAction`].
-pub type Identifiers = fn(&str, &Value) -> Option<Vec<String>>;
+pub(crate) type Identifiers = fn(&str, &Value) -> Option<Vec<String>>;
 
 /// Takes the properties and whether a last snapshot is taken, and returns parameters for a [`DeleteAction`].
-pub type DeleteOptions = fn(&Value, bool) -> Option<Value>;
+pub(crate) type DeleteOptions = fn(&Value, bool) -> Option<Value>;
 
 /// Takes the parts of the physical id, and returns the attribute that would have the ARN, and the ARN.
-pub type UnrecordedArn = fn(&[&str]) -> Option<(&'static str, String)>;
+pub(crate) type UnrecordedArn = fn(&[&str]) -> Option<(&'static str, String)>;
 
 /// Takes the id of a step and its desired properties, and returns a warning.
-pub type Warning = fn(&str, &Value) -> Option<String>;
+pub(crate) type Warning = fn(&str, &Value) -> Option<String>;
 
 /// A service whose API is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

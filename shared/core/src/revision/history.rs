@@ -133,7 +133,7 @@ pub struct History {
 }
 
 /// The histories of stacks.
-pub type Histories = std::collections::BTreeMap<RecordKey, History>;
+pub(crate) type Histories = std::collections::BTreeMap<RecordKey, History>;
 
 /// Reads the histories from the keys of objects. Other objects are passed over.
 pub fn from_object_keys<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {

@@ -17,7 +17,7 @@ const DAY: Duration = Duration::from_hours(24);
 /// How long a summary stays in the log at least.
 const SHORTEST_STAY: Duration = DAY.saturating_mul(90);
 /// The suffix of a run's name that means the state just before that run.
-pub const BEFORE: &str = "~1";
+pub(crate) const BEFORE: &str = "~1";
 
 /// The moment to which stacks go back: just before a run, or just after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,7 +212,7 @@ impl Log {
     }
 
     /// Returns the deploys between two runs that have changed nothing. Of those with the same stacks, it returns only the first.
-    pub fn confirmations_between(&self, earlier: &LoggedRun, later: &LoggedRun) -> Vec<&LoggedRun> {
+    pub(crate) fn confirmations_between(&self, earlier: &LoggedRun, later: &LoggedRun) -> Vec<&LoggedRun> {
         let mut seen = BTreeSet::new();
 
         let mut found = Vec::new();
@@ -241,7 +241,7 @@ impl Log {
     }
 
     /// Whether a run has noted that all of its stacks have published.
-    pub fn is_marked_complete(&self, run: &LoggedRun) -> bool {
+    pub(crate) fn is_marked_complete(&self, run: &LoggedRun) -> bool {
         self.completions
             .range((run.name.clone(), run.at)..(run.name.clone(), Timestamp::MAX))
             .next()
@@ -255,7 +255,7 @@ impl Log {
     }
 
     /// Returns the time since which the histories of each app have all of its runs.
-    pub fn horizons(&self, is_deployed: impl Fn(&RecordKey) -> bool) -> Horizons<'_> {
+    pub(crate) fn horizons(&self, is_deployed: impl Fn(&RecordKey) -> bool) -> Horizons<'_> {
         let mut horizons = BTreeMap::new();
 
         for (stack, history) in &self.histories {
@@ -316,12 +316,12 @@ impl Log {
 }
 
 /// For each [owner](owner_of), the time of the first entry in the shortest of its histories that have been trimmed.
-pub struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
+pub(crate) struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
 
 impl Horizons<'_> {
     /// Whether a run is in no history, and its app has had so many deploys since that it can no longer go back there as a whole. A
     /// quiet stack of the app does not change that.
-    pub fn are_past(&self, run: &LoggedRun) -> bool {
+    pub(crate) fn are_past(&self, run: &LoggedRun) -> bool {
         run.changed.is_empty() && self.0.get(&run.owner).is_some_and(|horizon| run.at < *horizon)
     }
 }

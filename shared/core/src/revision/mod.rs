@@ -127,7 +127,7 @@ impl Revision {
 }
 
 /// Returns the logical ids of the resources that a stack has after every deploy of a template, whatever its conditions are.
-pub fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
+pub(crate) fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
     let is_required = |resource: &Value| {
         resource["Type"].as_str().is_some_and(|type_name| {
             let is_passed_over =

@@ -42,12 +42,16 @@ const OF_ANOTHER_TOOL: &str = "another tool has deployed it";
 
 impl RevisionSource {
     /// `records` are those of the stack and its nested stacks by path, as they are stored.
-    pub fn of<'r>(
+    pub fn from_records<'r>(
         key: &RecordKey,
         prefix: &str,
         records: impl IntoIterator<Item = (&'r StackPath, &'r Record)>,
     ) -> Self {
-        Self { key: key.clone(), prefix: prefix.to_owned(), kind: Kind::of(&records.into_iter().collect()) }
+        Self {
+            key: key.clone(),
+            prefix: prefix.to_owned(),
+            kind: Kind::classify(&records.into_iter().collect()),
+        }
     }
 
     /// Whether the revision is a document of its own, and is not put together from what an earlier version of cdkd has kept.
@@ -120,7 +124,7 @@ impl RevisionSource {
 }
 
 impl Kind {
-    fn of(records: &BTreeMap<&StackPath, &Record>) -> Self {
+    fn classify(records: &BTreeMap<&StackPath, &Record>) -> Self {
         let Some(root) = records.get(StackPath::root()) else { return Self::Nowhere("it is not deployed") };
         let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
             return Self::Nowhere(OF_ANOTHER_TOOL);

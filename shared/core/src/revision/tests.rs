@@ -92,8 +92,8 @@ impl Bucket {
     }
 
     fn read(&self) -> Result<Revision> {
-        let records = self.records.iter().map(|(path, record)| (path, record));
-        let source = RevisionSource::of(&key(), "cdkd", records);
+        let records = self.records.iter();
+        let source = RevisionSource::from_records(&key(), "cdkd", records);
         let mut objects = self.objects.clone();
         objects.retain(|place, _| source.places().contains(place));
         source.read(&objects)
@@ -137,7 +137,7 @@ fn e50_a_revision_does_not_belong_to_a_record_that_another_tool_has_changed() {
         assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
         // A deploy that fails does not tie them together again.
         let records = bucket.change(|records| {
-            records.record.put_resource(&"New".into(), ResourceState::new("Custom::Thing", "c"))
+            records.record.put_resource(&"New".into(), ResourceState::new("Custom::Thing", "c"));
         });
         assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
         assert!(!is_obsolete(&records, "cdkd", &key().kept_template("cdkd")));

@@ -309,7 +309,7 @@ impl<'d> StackSurvey<'d> {
         };
         let (_, logical_id) = step.id.parts();
         UsedAttribute {
-            logical_id: logical_id.to_owned(),
+            logical_id: logical_id.clone(),
             name: name.to_owned(),
             visibility,
             delimiters: uses.delimiters,

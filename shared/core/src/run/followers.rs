@@ -54,12 +54,13 @@ impl Producers {
             let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
             // An export may have moved since it was imported, so whoever has its name now counts as a
             // producer too.
-            let names = reads.imports.iter().map(|import| import.export());
-            let names = names.chain(reads.cfn_imports.iter().map(|import| import.export()));
+            let names = reads.imports.iter().map(super::super::state::references::Import::export);
+            let names =
+                names.chain(reads.cfn_imports.iter().map(super::super::state::references::CfnImport::export));
             let owners = names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
             let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
             let root = lock_of(key);
-            let read = Edge::of(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
+            let read = Edge::from_reads(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
             let all: Vec<RecordKey> = sources
                 .chain(owners)
                 .chain(read.map(|edge| edge.producer))
@@ -81,7 +82,7 @@ impl Producers {
 
 /// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
 /// `record` has the resource states of nested stacks.
-pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
+pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
     // A moved resource goes back, and accepted drift is meant to be undone.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;

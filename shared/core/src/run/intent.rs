@@ -77,7 +77,7 @@ pub fn destroy_intent(
 ) -> StackIntent {
     let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
-    let exposure = Exposure::of(records.values());
+    let exposure = Exposure::from_records(records.values());
     let mut removed = RemovedResources::default();
     let mut states =
         records.values().flat_map(|record| record.resource_states().chain(record.pending_resources()));

@@ -14,7 +14,7 @@
 //! | [`early`] | `early/` | what a new stack creates before its producers have ended |
 //! | [`steps::resolve`] | `plan.json` | the plan of a stack |
 //! | [`steps::apply`] | `done/` | what happens after a resource has failed |
-//! | [`steps::stage`], [`steps::watch`] | `staged.json`, `interrupted.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |
+//! | [`steps::stage`], [`steps::alarm_monitoring`] | `staged.json`, `interrupted.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |
 //! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
 //! | [`steps::clean_up`] | `released.json` | how exports that were held are withdrawn |
 //! | [`steps::commit`], [`steps::abort`] | `ended.json` | the final records of a stack, and its summary |
@@ -36,7 +36,7 @@ pub mod moves;
 pub mod plan;
 mod proxy_readers;
 pub mod proxy_stack;
-pub mod pruning;
+pub(crate) mod pruning;
 pub mod queue;
 pub mod redeploy;
 pub mod retired_exports;

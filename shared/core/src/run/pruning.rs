@@ -12,7 +12,7 @@ use crate::run::plan::StackReason;
 use crate::state::Record;
 
 /// The stacks that an app with a name has now, and those of them that a run deploys.
-pub struct Pruning<'p> {
+pub(crate) struct Pruning<'p> {
     name: &'p str,
     /// Whether the input asks for it. Otherwise a plan only names the stacks.
     is_asked_for: bool,
@@ -59,14 +59,14 @@ impl<'p> Pruning<'p> {
     }
 
     /// Notes which stacks of the run are new, and so may be the new names of others.
-    pub fn note_new_stacks(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
+    pub(crate) fn note_new_stacks(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
         let known: BTreeSet<&RecordKey> = records.iter().map(|(key, _)| *key).collect();
         self.new = selection.stacks.iter().filter(|stack| !known.contains(&stack.key())).collect();
     }
 
     /// Prevents the pruning of stacks whose resources `--moves auto` might move to a new stack that is not
     /// selected.
-    pub fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
+    pub(crate) fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
         let known = records.iter().map(|(key, _)| *key).chain(self.deployed.iter().map(|(key, _)| key));
         let known: BTreeSet<&RecordKey> = known.collect();
         let new = selection.unselected.iter().filter(|(key, _)| !known.contains(key));

@@ -93,7 +93,7 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
 
 /// Returns a record as a plan sees it that leaves these exports alone.
 pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n ExportName>) -> Record {
-    export_state::withdraw(&mut record, retired.into_iter());
+    export_state::withdraw(&mut record, retired);
     record
 }
 
@@ -123,7 +123,7 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<R
 }
 
 /// Takes what a plan has kept out of the steps of its clean-up. Updates may have removed the dependencies for which it was kept.
-pub fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
+pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     if plan.retired.is_empty() {
         return;
     }

@@ -139,7 +139,7 @@ fn waits(planned: &Planned) -> bool {
 /// neither a record nor a revision.
 ///
 /// # Errors
-/// Returns the errors of [`Evaluation::of`].
+/// Returns the errors of [`Evaluation::evaluate`].
 pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(StackSummary, StackReport)>> {
     let plan = &planned.plan;
     let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
@@ -148,8 +148,13 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     if has_work || plan.stored_templates.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
         return Ok(None);
     }
-    let evaluation =
-        Evaluation::of(plan, &stack.stack, &stack.tree()?, &stack.record, &stack.stack.pseudo.stack_id)?;
+    let evaluation = Evaluation::evaluate(
+        plan,
+        &stack.stack,
+        &stack.tree()?,
+        &stack.record,
+        &stack.stack.pseudo.stack_id,
+    )?;
     // The real commit is tried on a copy of the records, so that this check cannot disagree with it.
     let stored =
         stack.records().map(|(path, own)| (path.to_owned(), extract(&stack.record, path, own.clone())));

@@ -177,7 +177,7 @@ impl Schedule {
 }
 
 /// Returns the items at the start, and all to which `next` leads from them, directly or through others.
-pub fn reachable<T: Clone + Eq + Hash>(
+pub(crate) fn reachable<T: Clone + Eq + Hash>(
     start: impl IntoIterator<Item = T>,
     next: impl Fn(&T) -> Vec<T>,
 ) -> IndexSet<T> {

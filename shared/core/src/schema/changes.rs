@@ -19,7 +19,7 @@ pub fn changed(before: &Value, desired: &Value) -> Vec<String> {
 
 /// Whether a write-only property does harm if it is sent again, because AWS cannot tell that it is the same. A database would be
 /// replaced by one from its old snapshot.
-pub fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
+pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
     let path = PropertyPath::new([name]);
     let facts = facts(&schema.type_name);
     let may_replace = !facts.needs_write_only_again

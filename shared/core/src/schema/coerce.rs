@@ -68,7 +68,7 @@ fn number(text: &str) -> Option<Number> {
 
 /// Returns the path of a value that does not have the type of its place. Whoever reads it as that type would take it for false,
 /// or for absent.
-pub fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<String> {
+pub(crate) fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<String> {
     if schema.shapes.is_empty() {
         return None;
     }

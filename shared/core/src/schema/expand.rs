@@ -34,7 +34,7 @@ pub fn is_custom(type_name: &str) -> bool {
 
 /// Whether an update may give a resource of this type another physical id, which means that the resource was
 /// replaced. Only handlers of custom resources do that.
-pub fn may_replace_on_update(type_name: &str) -> bool {
+pub(crate) fn may_replace_on_update(type_name: &str) -> bool {
     is_custom(type_name)
 }
 
@@ -76,7 +76,7 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
 /// resource. For `AWS::IAM::Policy` it is the name of the policy, and for other types an id like those that
 /// CloudFormation generates. Returns `None` for a type without parts, or if the name of the policy is not
 /// known yet.
-pub fn expanded_reference(type_name: &str, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
+pub(crate) fn expanded_reference(type_name: &str, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
     if let Some(property) = expansion(type_name)?.reference {
         return properties.get(property).and_then(scalar);
     }

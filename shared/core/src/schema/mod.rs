@@ -32,17 +32,23 @@ mod shape;
 mod table;
 mod tags;
 
-pub use changes::{changed, does_harm_again, patched};
-pub use coerce::{coerce, find_misfit};
-pub use expand::{ExpandedPart, expand, expanded_reference, is_custom, is_expanded, may_replace_on_update};
-pub use name::{NameRule, NameSeed, physical_name};
+pub(crate) use changes::does_harm_again;
+pub use changes::{changed, patched};
+pub use coerce::coerce;
+pub(crate) use coerce::find_misfit;
+pub use expand::ExpandedPart;
+pub use expand::{expand, is_custom, is_expanded};
+pub(crate) use expand::{expanded_reference, may_replace_on_update};
+pub use name::NameRule;
+pub(crate) use name::{NameSeed, physical_name};
 pub use path::{PropertyPath, same};
-pub use reference::{
-    ADDED_LATER, DefaultDeletion, attribute, default_deletion_policy, identifier, identifier_after_update,
-    identifier_of_reference, identifier_with, is_compound_identifier, minted_secrets, names_minted_secrets,
-    names_of_attributes, reference, refers_by_property,
+pub(crate) use reference::{
+    ADDED_LATER, DefaultDeletion, default_deletion_policy, identifier_after_update, identifier_with,
+    is_compound_identifier, minted_secrets, names_minted_secrets, refers_by_property,
 };
-pub use resets::{Reset, reset};
+pub use reference::{attribute, identifier, identifier_of_reference, names_of_attributes, reference};
+pub use resets::Reset;
+pub use resets::reset;
 pub use shape::Shapes;
 use table::Entry;
 pub use table::type_names;
@@ -142,7 +148,7 @@ const SECRET_WORDS: [&str; 8] =
     ["password", "passphrase", "secret", "token", "credential", "apikey", "privatekey", "connectionstring"];
 
 /// Whether a name, in lower case, has a word for secrets.
-pub fn has_secret_word(name: &str) -> bool {
+pub(crate) fn has_secret_word(name: &str) -> bool {
     SECRET_WORDS.iter().any(|word| name.contains(word))
 }
 

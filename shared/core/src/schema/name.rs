@@ -37,7 +37,7 @@ pub struct NameRule {
 
 /// The facts from which a physical name is created.
 #[derive(Clone, Debug)]
-pub struct NameSeed<'a> {
+pub(crate) struct NameSeed<'a> {
     pub account: &'a Account,
     pub region: &'a Region,
     pub stack: &'a StackName,
@@ -54,7 +54,7 @@ pub struct NameSeed<'a> {
 /// The name is `{stack}-{logicalId}-{hash of the seed}`, adapted to the length and the characters that the
 /// type allows. The hash is never shortened. Returns `None` if the type has no optional name, or if
 /// `properties` contain a name.
-pub fn physical_name(
+pub(crate) fn physical_name(
     schema: &TypeSchema,
     seed: &NameSeed<'_>,
     properties: &Value,

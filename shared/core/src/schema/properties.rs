@@ -18,7 +18,7 @@ static TABLE: LazyLock<String> =
 
 /// A difference between properties and their schema. Its path has dots between the names, and no positions in lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Mistake {
+pub(crate) enum Mistake {
     Missing {
         path: String,
     },
@@ -38,7 +38,7 @@ struct Member {
 }
 
 /// Returns the mistakes in the properties of a resource. A type that the table lacks has none.
-pub fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
+pub(crate) fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
     let head = format!("\n{type_name} ");
     let line = memchr::memmem::find(TABLE.as_bytes(), head.as_bytes())
         .and_then(|at| TABLE.get(at + head.len()..)?.lines().next());

@@ -66,7 +66,7 @@ const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "ide
 
 /// Conceals the identifiers in a part of a record, which an earlier version of cdkd or another tool has
 /// written. `found` gets the type and the plain identifier of each.
-pub fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
+pub(crate) fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
     for (of_type, of_id) in FIELDS {
         if let (Some(type_name), Some(id)) = (value[of_type].as_str(), value[of_id].as_str())
             && SecretIdentifier::parse(type_name, id)

@@ -14,7 +14,7 @@ use crate::value::Secret;
 
 /// The version of the examination. Increase it whenever a new version of cdkd finds plaintexts that the one before has missed, so
 /// that everything is examined again.
-pub const EXAMINER: u64 = 2;
+pub(crate) const EXAMINER: u64 = 2;
 
 /// Returns the key of the document in the state bucket: `cdkd-scrub/{prefix}/{region}.json`.
 pub fn place(prefix: &str, region: &Region) -> String {
@@ -76,7 +76,7 @@ impl CleanStack {
     }
 
     /// Marks the versions that were examined: the newest one of that time, and all older ones.
-    pub fn mark_known(&self, objects: &mut [StoredObject]) {
+    pub(crate) fn mark_known(&self, objects: &mut [StoredObject]) {
         let mut reached: Option<String> = None;
         for object in objects {
             if self.objects.get(&object.key).is_some_and(|newest| newest == object.mark()) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use indexmap::IndexMap;
+
 use super::evidence::Evidence;
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, TypeSchema};
@@ -75,7 +77,7 @@ pub enum Field<'f> {
 }
 
 /// Replaces plaintexts, and remembers what it has found.
-pub struct Cleaner<'c> {
+pub(crate) struct Cleaner<'c> {
     redactor: &'c Redactor,
     /// Secrets of which no value can be read any more. Only the template says where they stand.
     lost: &'c BTreeSet<Secret>,
@@ -113,16 +115,17 @@ impl<'c> Cleaner<'c> {
         let found = self.redactor.find(plain).pop()?;
         let secret = self.secret_of(&found)?;
         let stays = self.evidence.obstacle(&secret, plain, found.is_credential);
-        self.found(&secret, found.numbers, stays);
+        self.note(&secret, found.numbers, stays);
         stays.is_none().then_some(secret)
     }
 
     /// Notes a plaintext that the caller has removed.
     pub fn removed(&mut self, secret: &Secret) {
-        self.found(secret, Vec::new(), None);
+        self.note(secret, Vec::new(), None);
     }
 
-    fn found(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
+    /// Adds a finding for the current place.
+    fn note(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
         // A key may have the plaintext of a secret, and the place becomes a part of the report.
         let place = self.redactor.text(&self.path.join("."));
         self.findings.push(Finding { secret: secret.clone(), numbers, place, stays });
@@ -134,19 +137,19 @@ impl<'c> Cleaner<'c> {
             if let Some(secret) = self.secret_of(&found)
                 && !is_common(name.get(found.range.clone()).unwrap_or_default())
             {
-                self.found_in_name(name, &secret, found, why);
+                self.note_in_name(name, &secret, found, why);
             }
         }
     }
 
-    fn found_in_name(&mut self, name: &str, secret: &Secret, found: Found<'_>, why: Obstacle) {
+    fn note_in_name(&mut self, name: &str, secret: &Secret, found: Found<'_>, why: Obstacle) {
         let obstacle =
             self.evidence.obstacle(secret, name.get(found.range).unwrap_or_default(), found.is_credential);
-        self.found(secret, found.numbers, obstacle.or(Some(why)));
+        self.note(secret, found.numbers, obstacle.or(Some(why)));
     }
 
     /// Returns whether a name contains plaintexts, and notes them as removed. The caller has to drop the name.
-    pub fn drops_name(&mut self, name: &str) -> bool {
+    pub(crate) fn drops_name(&mut self, name: &str) -> bool {
         let known = self.findings.len();
         self.name(name, Obstacle::Name);
 
@@ -164,7 +167,7 @@ impl<'c> Cleaner<'c> {
     pub fn output_key(&mut self, key: &str) {
         let whole = self.redactor.find(key).into_iter().find(|found| found.range == (0..key.len()));
         match whole.and_then(|found| Some((self.secret_of(&found)?, found))) {
-            Some((secret, found)) => self.found_in_name(key, &secret, found, Obstacle::Name),
+            Some((secret, found)) => self.note_in_name(key, &secret, found, Obstacle::Name),
             None => self.name(key, Obstacle::Name),
         }
     }
@@ -196,9 +199,11 @@ impl<'c> Cleaner<'c> {
         }
     }
 
+    /// Notes the plaintexts in a text, unless an earlier finding already says that their secret stays.
     fn leftover(&mut self, text: &str) {
         let known = self.findings.len();
         self.name(text, Obstacle::Name);
+
         for found in self.findings.split_off(known) {
             let is_alike = |other: &Finding| {
                 other.secret == found.secret && other.is_by_chance() == found.is_by_chance()
@@ -227,44 +232,51 @@ impl<'c> Cleaner<'c> {
             },
             Node::List(items) => {
                 let own = if let Some(Node::List(wanted)) = wanted { wanted.as_slice() } else { &[] };
-                let clean = |(index, item): (usize, Node)| {
+
+                let mut cleaned = Vec::new();
+                for (index, item) in items.into_iter().enumerate() {
                     let wanted = crate::secrets::redactor::find_counterpart(&item.preview(), index, own);
-                    self.at(&index.to_string(), |this| this.node(item, wanted, field))
-                };
-                Node::List(items.into_iter().enumerate().map(clean).collect())
+                    cleaned.push(self.at(&index.to_string(), |this| this.node(item, wanted, field)));
+                }
+                Node::List(cleaned)
             }
             Node::Map(map) => {
                 let own = if let Some(Node::Map(wanted)) = wanted { Some(wanted) } else { None };
-                let clean = |(key, item): (String, Node)| {
+
+                let mut cleaned = IndexMap::new();
+                for (key, item) in map {
+                    let wanted = own.and_then(|own| own.get(&key));
                     let item = self.at(&key, |this| {
                         this.name(&key, Obstacle::Name);
-                        this.node(item, own.and_then(|own| own.get(&key)), field)
+                        this.node(item, wanted, field)
                     });
-                    (key, item)
-                };
-                Node::Map(map.into_iter().map(clean).collect())
+                    cleaned.insert(key, item);
+                }
+                Node::Map(cleaned)
             }
             other => other,
         }
     }
 
+    /// Replaces the plaintexts in a text. If the template has a secret in this place, its position counts. Otherwise the text is searched.
     fn text(&mut self, text: Text, wanted: Option<&Text>, field: Field<'_>) -> Text {
         let stored = text.stored().unwrap_or_default();
         if let Some(wanted) = wanted.filter(|wanted| wanted.secrets().next().is_some()) {
             if wanted.stored().as_ref() == Some(&stored) {
                 return text;
             }
-            if let Some(parts) = self.fit(&stored, wanted.pieces()) {
-                return self.in_place(parts, field);
+            if let Some(parts) = self.split_like_template(&stored, wanted.pieces()) {
+                return self.replace_by_position(parts, field);
             }
         }
+
         let mut out = Text::default();
         for piece in text.pieces() {
             match piece {
-                Piece::Plain(plain) => self.by_value(plain, field, &mut out),
+                Piece::Plain(plain) => self.replace_by_value(plain, field, &mut out),
                 // The plaintext of a secret may itself look like a reference (requirement S2).
                 Piece::Secret(secret) if self.is_plaintext(secret) => {
-                    self.by_value(&secret.token, field, &mut out);
+                    self.replace_by_value(&secret.token, field, &mut out);
                 }
                 other => out.push(other.clone()),
             }
@@ -272,6 +284,7 @@ impl<'c> Cleaner<'c> {
         out
     }
 
+    /// Whether a text that looks like a reference is the value of a secret.
     fn is_plaintext(&self, secret: &Secret) -> bool {
         let found = self.redactor.find(&secret.token);
         found.iter().any(|found| found.exact && found.range == (0..secret.token.len()))
@@ -279,59 +292,64 @@ impl<'c> Cleaner<'c> {
 
     /// Divides a text in the way in which the template has put it together. A secret takes the part that is one of its
     /// plaintexts or its reference, and an unknown part takes whatever is left. Returns `None` if the text does not fit.
-    fn fit<'t>(&self, text: &'t str, pieces: &[Piece]) -> Option<Vec<Part<'t>>> {
+    fn split_like_template<'t>(&self, text: &'t str, pieces: &[Piece]) -> Option<Vec<Part<'t>>> {
         let Some((piece, others)) = pieces.split_first() else { return text.is_empty().then(Vec::new) };
-        let split = |part: &str| Some((text.get(..part.len())?, text.get(part.len()..)?));
-        // Tries each length that an unknown part may have.
-        let any = |make: &dyn Fn(&'t str) -> Part<'t>| {
-            text.char_indices().map(|(at, _)| at).skip(1).chain([text.len()]).find_map(|end| {
-                let part = text.get(..end)?;
-                let rest = text.get(end..)?;
-                let mut parts = self.fit(rest, others)?;
-                parts.insert(0, make(part));
-                Some(parts)
-            })
-        };
-        match piece {
+
+        for (length, first) in self.candidates(text, piece) {
+            if let Some(mut parts) = self.split_like_template(text.get(length..)?, others) {
+                parts.insert(0, first);
+                return Some(parts);
+            }
+        }
+        None
+    }
+
+    /// Returns the beginnings of a text that a piece of the template may stand for, each with its length, the most likely first.
+    fn candidates<'t>(&self, text: &'t str, piece: &Piece) -> impl Iterator<Item = (usize, Part<'t>)> {
+        let beginning = |expected: &str| text.get(..expected.len()).filter(|start| *start == expected);
+        let mut known = Vec::new();
+
+        // An unknown value may have any length, and so may a secret whose value is lost.
+        let has_any_length = match piece {
             Piece::Plain(plain) => {
-                let (part, rest) = text.starts_with(plain.as_str()).then(|| split(plain))??;
-                let mut parts = self.fit(rest, others)?;
-                parts.insert(0, Part::Text(part));
-                Some(parts)
+                known.extend(beginning(plain).map(|part| (part.len(), Part::Text(part))));
+                false
             }
             Piece::Secret(secret) => {
-                let mut known: Vec<(&str, Option<usize>)> = self
+                let as_reference = beginning(&secret.token).map(|part| (part, None));
+                let as_plaintext = self
                     .redactor
                     .at_start(text, secret)
                     .into_iter()
-                    .map(|(part, at)| (part, Some(at)))
-                    .collect();
-                if text.starts_with(&secret.token) {
-                    known.insert(0, (split(&secret.token)?.0, None));
+                    .map(|(part, number)| (part, Some(number)));
+                for (part, number) in as_reference.into_iter().chain(as_plaintext) {
+                    known.push((part.len(), Part::Secret { secret: secret.clone(), part, number }));
                 }
-                let of_known = known.into_iter().find_map(|(part, number)| {
-                    let mut parts = self.fit(text.get(part.len()..)?, others)?;
-                    parts.insert(0, Part::Secret { secret: secret.clone(), part, number });
-                    Some(parts)
-                });
-                let lost = || {
-                    let make = |part| Part::Secret { secret: secret.clone(), part, number: None };
-                    if self.lost.contains(secret) { any(&make) } else { None }
-                };
-                of_known.or_else(lost)
+                self.lost.contains(secret)
             }
-            Piece::Unknown(_) => any(&Part::Text),
-        }
+            Piece::Unknown(_) => true,
+        };
+
+        let ends = text.char_indices().map(|(index, _)| index).skip(1).chain([text.len()]);
+        let of_any_length = ends.take_while(move |_| has_any_length).map(move |end| {
+            let (part, _) = text.split_at(end);
+            match piece {
+                Piece::Secret(secret) => (end, Part::Secret { secret: secret.clone(), part, number: None }),
+                _ => (end, Part::Text(part)),
+            }
+        });
+        known.into_iter().chain(of_any_length)
     }
 
-    fn in_place(&mut self, parts: Vec<Part<'_>>, field: Field<'_>) -> Text {
+    /// Puts a text together again, with the reference of each secret in the place of its part.
+    fn replace_by_position(&mut self, parts: Vec<Part<'_>>, field: Field<'_>) -> Text {
         let mut out = Text::default();
         for part in parts {
             match part {
-                Part::Text(text) => self.by_value(text, field, &mut out),
+                Part::Text(text) => self.replace_by_value(text, field, &mut out),
                 Part::Secret { secret, part, number } => {
                     if part != secret.token {
-                        self.found(&secret, number.into_iter().collect(), None);
+                        self.note(&secret, number.into_iter().collect(), None);
                     }
                     out.push(Piece::Secret(secret));
                 }
@@ -341,7 +359,7 @@ impl<'c> Cleaner<'c> {
     }
 
     /// Replaces the plaintexts in a text of which nobody says what it is.
-    fn by_value(&mut self, text: &str, field: Field<'_>, out: &mut Text) {
+    fn replace_by_value(&mut self, text: &str, field: Field<'_>, out: &mut Text) {
         let mut copied = 0;
         for found in self.redactor.find(text) {
             let Some(secret) = self.secret_of(&found) else { continue };
@@ -356,10 +374,11 @@ impl<'c> Cleaner<'c> {
             let is_fixed = matches!(field, Field::Property(schema) if self.is_create_only(schema));
             let obstacle = self.evidence.obstacle(&secret, part, found.is_credential);
             let stays = obstacle.or(is_fixed.then_some(Obstacle::CreateOnly));
-            self.found(&secret, found.numbers, stays);
+            self.note(&secret, found.numbers, stays);
             if stays.is_some() {
                 continue;
             }
+
             out.push(Piece::Plain(text.get(copied..found.range.start).unwrap_or_default().to_owned()));
             // A reference stands for the plaintext as it is, and not for another form of it.
             let whole = found.exact && !matches!(field, Field::FromAws);
@@ -385,6 +404,7 @@ impl<'c> Cleaner<'c> {
     }
 }
 
+/// A part of a text that was divided like the template.
 enum Part<'t> {
     Text(&'t str),
     /// `number` is the position of the plaintext among those with which the redactor was made, if it is known.

@@ -108,7 +108,7 @@ impl Evidence {
     pub fn add_stack(&mut self, documents: &[(String, Vec<u8>)], prefix: &str) {
         let mut records: Vec<(RecordKey, Record)> = Vec::new();
         for (place, body) in documents {
-            let Some(kind) = Kind::of(place, prefix) else { continue };
+            let Some(kind) = Kind::classify(place, prefix) else { continue };
             self.add_version(&kind, body);
             if let Kind::Record(key) = kind
                 && let Ok(record) = Record::parse(body, &key)

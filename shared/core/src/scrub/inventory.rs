@@ -73,9 +73,9 @@ pub enum Kind {
 
 impl Kind {
     /// Tells what an object is by its key. Returns `None` for locks, indexes and anything else that is not examined.
-    pub fn of(key: &str, prefix: &str) -> Option<Self> {
+    pub fn classify(key: &str, prefix: &str) -> Option<Self> {
         if let Some(rest) = key.strip_prefix("runs/") {
-            return Self::of_run(rest);
+            return Self::classify_in_run(rest);
         }
         for (folder, kind) in [
             ("cdkd-templates", Self::Template as fn(RecordKey) -> Self),
@@ -98,7 +98,7 @@ impl Kind {
         rest.ends_with("/state.json").then(|| record_key(rest).map(Self::Record))?
     }
 
-    fn of_run(rest: &str) -> Option<Self> {
+    fn classify_in_run(rest: &str) -> Option<Self> {
         let parts: Vec<&str> = rest.split('/').collect();
         let run = (*parts.first()?).to_owned();
         match parts.as_slice() {
@@ -167,7 +167,7 @@ pub struct Unit {
 
 impl Unit {
     /// Returns the objects that have to be searched in any case.
-    pub fn unsearched(&self) -> impl Iterator<Item = &StoredObject> {
+    pub(crate) fn unsearched(&self) -> impl Iterator<Item = &StoredObject> {
         self.objects.iter().filter(|object| self.rotated || !object.known)
     }
 }
@@ -184,7 +184,7 @@ impl Inventory {
     /// Adds a version of an object. Those of one object come one after the other, the newest first, as S3 lists them.
     /// `home` is the region of the functions, where records of version 1 are.
     pub fn add(&mut self, object: StoredObject, prefix: &str, home: &Region) {
-        let root = match Kind::of(&object.key, prefix) {
+        let root = match Kind::classify(&object.key, prefix) {
             None => return,
             Some(
                 Kind::Record(key)
@@ -377,7 +377,7 @@ mod tests {
             ("a/b2/Web/eu-west-1/state.json", None),
         ];
         for (place, kind) in table {
-            assert_eq!(Kind::of(place, "a/b"), kind, "{place}");
+            assert_eq!(Kind::classify(place, "a/b"), kind, "{place}");
         }
     }
 

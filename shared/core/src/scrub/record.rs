@@ -15,7 +15,7 @@ use super::cleaner::{Cleaner, Field, Finding, Obstacle};
 use super::evidence::Evidence;
 use super::template::{Wanted, may_have_secrets};
 use crate::json::strings;
-use crate::name::{RecordKey, Region};
+use crate::name::{PhysicalId, RecordKey, Region};
 use crate::references::extract::digest;
 use crate::schema::secret_identifier::{SecretIdentifier, conceal_all, concealed};
 use crate::schema::{self, TypeSchema};
@@ -54,6 +54,7 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
         #[serde(default, rename = "outputReads")]
         output_reads: Value,
     }
+
     if may_have_secrets(body) || schema::names_minted_secrets(body) {
         return serde_json::from_slice(body);
     }
@@ -70,13 +71,15 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         if attributes.is_empty() {
             continue;
         }
+
         let Some(state) = ResourceState::from_value(value) else { continue };
-        let identifier = state.identifier();
+        let identifier = state.cloud_control_id().unwrap_or(PhysicalId::unknown());
         if let Some(plain) =
             SecretIdentifier::parse(state.type_name(), identifier).and_then(SecretIdentifier::credential)
         {
             found.push((credential_in(state.type_name(), identifier), Zeroizing::new(plain.to_owned())));
         }
+
         for attribute in attributes {
             for field in ["attributes", "observedProperties"] {
                 let returned = schema::attribute(state.type_name(), &value[field], attribute);
@@ -111,6 +114,7 @@ fn credential_in(type_name: &str, identifier: &str) -> Secret {
 pub fn references(record: &Map<String, Value>) -> BTreeSet<Secret> {
     let written = record.values().flat_map(strings).flat_map(find_all);
     let mut found: BTreeSet<Secret> = written.map(|reference| reference.secret()).collect();
+
     let resource_notes =
         resource_states(record).filter_map(|state| state["metadata"]["cdkd"]["texts"].as_object());
     let notes = resource_notes.chain(record.get("outputTexts").and_then(Value::as_object));
@@ -148,10 +152,15 @@ pub fn clean(
     lost: &BTreeSet<Secret>,
     evidence: &Evidence,
 ) -> (Vec<Finding>, Option<Map<String, Value>>) {
-    let mut work = Work { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
+    let mut work = RecordCleaner { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
     let mut cleaned = Map::new();
+
+    // Identifiers that end with a credential lose it, wherever they stand.
     let mut notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
-    notes.values_mut().for_each(|note| conceal_all(note, &mut |_, _| {}));
+    for note in notes.values_mut() {
+        conceal_all(note, &mut |_, _| {});
+    }
+
     for (name, value) in record {
         let mut value = value.clone();
         work.at(name, |work| {
@@ -162,6 +171,7 @@ pub fn clean(
         }
         cleaned.insert(name.clone(), value);
     }
+
     if notes.is_empty() {
         cleaned.shift_remove("outputTexts");
     } else if record.get("outputTexts").and_then(Value::as_object) != Some(&notes) {
@@ -170,83 +180,106 @@ pub fn clean(
         cleaned.insert("outputTexts".into(), Value::Object(notes));
         cleaned.extend(modified.map(|time| ("lastModified".to_owned(), time)));
     }
+
     // What cdkd may not change is reported, whichever field it is.
     for (name, value) in &cleaned {
         work.cleaner.leftovers(&Node::Map([(name.clone(), lift(value, None))].into()));
     }
+
     let changed = cleaned != *record;
     (work.cleaner.findings, changed.then_some(cleaned))
 }
 
-struct Work<'w> {
+/// Knows the fields of a record, and gives each to the [`Cleaner`] with what the template says about it.
+struct RecordCleaner<'w> {
     cleaner: Cleaner<'w>,
     wanted: &'w Wanted,
 }
 
-impl Work<'_> {
+impl RecordCleaner<'_> {
+    /// Cleans one of the top-level fields. `notes` are those about the secrets in the outputs.
     fn field(&mut self, name: &str, value: &Value, notes: &mut SecretNotes) -> Value {
-        let wanted = self.wanted;
         self.at(name, |this| match (name, value) {
-            ("resources", Value::Object(states)) => {
-                let resource_state = |(id, state): (&String, &Value)| {
-                    (id.clone(), this.at(id, |this| this.resource(state, wanted.resources.get(id))))
-                };
-                Value::Object(states.iter().map(resource_state).collect())
-            }
-            ("pendingDeletes", Value::Array(states)) => {
-                let states = states.iter().enumerate();
-                states
-                    .map(|(index, state)| this.at(&index.to_string(), |this| this.resource(state, None)))
-                    .collect()
-            }
-            ("outputs" | "withdrawing", Value::Object(outputs)) => {
-                let output = |(key, value): (&String, &Value)| {
-                    let value = this.at(key, |this| {
-                        this.cleaner.output_key(key);
-                        this.output(value, wanted.outputs.get(key), key, notes)
-                    });
-                    (key.clone(), value)
-                };
-                Value::Object(outputs.iter().map(output).collect())
-            }
-            // Consumers find their producer by these names.
+            ("resources", Value::Object(states)) => this.resources(states),
+            ("pendingDeletes", Value::Array(states)) => this.pending_deletes(states),
+            ("outputs" | "withdrawing", Value::Object(outputs)) => this.outputs(outputs, notes),
+            // Consumers find their producer by these names, so they are only reported.
             ("imports", Value::Array(imports)) => {
                 for name in imports.iter().filter_map(|import| import["exportName"].as_str()) {
                     this.cleaner.name(name, Obstacle::Name);
                 }
                 value.clone()
             }
-            // These lists inform only, so a name in them may be masked. That of a stack cannot, so its entry goes.
-            ("outputReads" | "cfnOutputReads" | "cfnImports", Value::Array(reads)) => {
-                let read = |read: &Value| {
-                    if this.cleaner.drops_name(read["sourceStack"].as_str().unwrap_or_default()) {
-                        return None;
-                    }
-                    let mut read = read.clone();
-                    for name in ["outputName", "exportName"] {
-                        if let Some(text) = read.get_mut(name).filter(|text| text.is_string()) {
-                            *text = this.value(text, None, Field::FromAws);
-                        }
-                    }
-                    Some(read)
-                };
-                reads.iter().filter_map(read).collect()
-            }
-            ("deploy", Value::Object(deploy)) => {
-                let field = |(name, value): (&String, &Value)| {
-                    let value = this.at(name, |this| match (name.as_str(), value) {
-                        ("stackId" | "revision" | "leftOver", _) => value.clone(),
-                        ("builtOn", Value::Object(digests)) => this.built_on(digests),
-                        _ => this.value(value, None, Field::Other),
-                    });
-                    (name.clone(), value)
-                };
-                Value::Object(deploy.iter().map(field).collect())
-            }
+            ("outputReads" | "cfnOutputReads" | "cfnImports", Value::Array(reads)) => this.reads(reads),
+            ("deploy", Value::Object(deploy)) => this.deploy(deploy),
             _ => this.value(value, None, Field::Other),
         })
     }
 
+    fn resources(&mut self, states: &Map<String, Value>) -> Value {
+        let mut cleaned = Map::new();
+        for (address, state) in states {
+            let wanted = self.wanted.resources.get(address);
+            cleaned.insert(address.clone(), self.at(address, |this| this.resource(state, wanted)));
+        }
+        Value::Object(cleaned)
+    }
+
+    fn pending_deletes(&mut self, states: &[Value]) -> Value {
+        let mut cleaned = Vec::new();
+        for (index, state) in states.iter().enumerate() {
+            cleaned.push(self.at(&index.to_string(), |this| this.resource(state, None)));
+        }
+        Value::Array(cleaned)
+    }
+
+    fn outputs(&mut self, outputs: &Map<String, Value>, notes: &mut SecretNotes) -> Value {
+        let mut cleaned = Map::new();
+        for (key, value) in outputs {
+            let wanted = self.wanted.outputs.get(key);
+            let value = self.at(key, |this| {
+                this.cleaner.output_key(key);
+                this.output(value, wanted, key, notes)
+            });
+            cleaned.insert(key.clone(), value);
+        }
+        Value::Object(cleaned)
+    }
+
+    /// Cleans a list of reads that protect nothing, so that a name in it may be masked. That of a stack cannot be, so its entry goes.
+    fn reads(&mut self, reads: &[Value]) -> Value {
+        let mut cleaned = Vec::new();
+        for read in reads {
+            if self.cleaner.drops_name(read["sourceStack"].as_str().unwrap_or_default()) {
+                continue;
+            }
+
+            let mut read = read.clone();
+            for name in ["outputName", "exportName"] {
+                if let Some(text) = read.get_mut(name).filter(|text| text.is_string()) {
+                    *text = self.value(text, None, Field::FromAws);
+                }
+            }
+            cleaned.push(read);
+        }
+        Value::Array(cleaned)
+    }
+
+    /// Cleans what the record says about the last deploy, such as its parameters and tags.
+    fn deploy(&mut self, deploy: &Map<String, Value>) -> Value {
+        let mut cleaned = Map::new();
+        for (name, value) in deploy {
+            let value = self.at(name, |this| match (name.as_str(), value) {
+                ("stackId" | "revision" | "leftOver", _) => value.clone(),
+                ("builtOn", Value::Object(digests)) => this.built_on(digests),
+                _ => this.value(value, None, Field::Other),
+            });
+            cleaned.insert(name.clone(), value);
+        }
+        Value::Object(cleaned)
+    }
+
+    /// Does some work one step further down in the document. Findings get their place from these steps.
     fn at<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         self.cleaner.enter(segment);
         let done = work(self);
@@ -270,6 +303,7 @@ impl Work<'_> {
         let own = notes.get(key).map(|note| json!({ "": note }));
         let node = lift(value, own.as_ref());
         let cleaned = self.cleaner.node(node.clone(), wanted, Field::Other);
+
         if cleaned == node {
             return value.clone();
         }
@@ -280,6 +314,7 @@ impl Work<'_> {
         cleaned.preview()
     }
 
+    /// Cleans a resource state. `wanted` are the properties that the template has for it.
     fn resource(&mut self, value: &Value, wanted: Option<&IndexMap<String, Node>>) -> Value {
         let Some(fields) = value.as_object() else { return value.clone() };
         let mut state = fields.clone();
@@ -287,9 +322,11 @@ impl Work<'_> {
         let schema = schema::lookup(type_name).unwrap_or_else(|| {
             Cow::Owned(TypeSchema { type_name: type_name.into(), ..TypeSchema::default() })
         });
+
         if let Some(id) = fields.get("physicalId").and_then(Value::as_str) {
             self.at("physicalId", |this| this.cleaner.name(id, Obstacle::Identifier));
         }
+
         // The properties come first: they say which secret AWS repeats.
         let notes = value["metadata"]["cdkd"].get("texts");
         let sent = lift(fields.get("properties").unwrap_or(&Value::Null), notes);
@@ -306,19 +343,19 @@ impl Work<'_> {
                 && let Some(mut noted) = ResourceState::from_value(&Value::Object(state.clone()))
             {
                 noted.set_notes(notes);
-                state.extend(
-                    noted
-                        .to_value()
-                        .get("metadata")
-                        .map(|metadata| ("metadata".to_owned(), metadata.clone())),
-                );
+                if let Some(metadata) = noted.to_value().get("metadata") {
+                    state.insert("metadata".to_owned(), metadata.clone());
+                }
             }
         }
+
+        // These are the properties of an update that has failed.
         let attempted =
             state.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));
         if let Some(properties) = attempted {
             *properties = self.at("attempted", |this| this.value(properties, None, Field::Other));
         }
+
         let is_of_cdkd = value["metadata"]["cdkd"].is_object();
         for (name, value) in fields {
             let known = name == "physicalId" || name == "properties" || IDENTITY.contains(&name.as_str());
@@ -334,47 +371,50 @@ impl Work<'_> {
                 ("attributes" | "observedProperties", _) => {
                     this.value(value, Some(&properties), Field::FromAws)
                 }
-                ("metadata", Value::Object(metadata)) => {
-                    // `cdkd` has identifiers and tokens, and the notes about the properties.
-                    let field = |(name, value): (&String, &Value)| {
-                        let own = name == "cdkd";
-                        let value = if own {
-                            value.clone()
-                        } else {
-                            this.at(name, |this| this.value(value, None, Field::Other))
-                        };
-                        (name.clone(), value)
-                    };
-                    Value::Object(metadata.iter().map(field).collect())
-                }
+                ("metadata", Value::Object(metadata)) => this.metadata(metadata),
                 _ => this.value(value, None, Field::Other),
             });
-            if cleaned != *value {
-                if name == "metadata"
-                    && let (Some(now), Some(own)) = (state.get(name), cleaned.as_object())
-                {
-                    // The notes may have changed with the properties.
-                    let cdkd = now.get("cdkd").cloned();
-                    let mut own = own.clone();
-                    own.extend(cdkd.map(|cdkd| ("cdkd".to_owned(), cdkd)));
-                    state.insert(name.clone(), Value::Object(own));
-                } else {
-                    state.insert(name.clone(), cleaned);
-                }
+            if cleaned == *value {
+                continue;
             }
+
+            // The notes in `metadata.cdkd` may have changed with the properties.
+            let mut cleaned = cleaned;
+            if name == "metadata"
+                && let Some(cdkd) = state.get(name).and_then(|metadata| metadata.get("cdkd"))
+                && let Some(metadata) = cleaned.as_object_mut()
+            {
+                metadata.insert("cdkd".to_owned(), cdkd.clone());
+            }
+            state.insert(name.clone(), cleaned);
         }
         Value::Object(state)
+    }
+
+    /// Cleans the metadata of a resource state. `cdkd` has identifiers, tokens and the notes about the properties, and stays as it is.
+    fn metadata(&mut self, metadata: &Map<String, Value>) -> Value {
+        let mut cleaned = metadata.clone();
+        for (name, value) in &mut cleaned {
+            if name != "cdkd" {
+                *value = self.at(name, |this| this.value(value, None, Field::Other));
+            }
+        }
+        Value::Object(cleaned)
     }
 
     /// Replaces the digests of plaintexts, from which a short secret could be guessed, by those of the references that the
     /// producer's record now has.
     fn built_on(&mut self, digests: &Map<String, Value>) -> Value {
-        let of = |text: &str| digest(&Value::from(text));
-        let one = |(export, value): (&String, &Value)| {
-            let secret = self.at(export, |this| this.cleaner.digest(value.as_str()?, of));
-            (export.clone(), secret.map_or_else(|| value.clone(), |secret| Value::from(of(&secret.token))))
-        };
-        Value::Object(digests.iter().map(one).collect())
+        let digest_text = |text: &str| digest(&Value::from(text));
+
+        let mut cleaned = digests.clone();
+        for (export, value) in &mut cleaned {
+            let Some(stored) = value.as_str() else { continue };
+            if let Some(secret) = self.at(export, |this| this.cleaner.digest(stored, digest_text)) {
+                *value = digest_text(&secret.token).into();
+            }
+        }
+        Value::Object(cleaned)
     }
 }
 

@@ -50,8 +50,8 @@ pub fn references(template: &[u8]) -> BTreeSet<Secret> {
     find_all(&text).iter().map(DynamicReference::secret).collect()
 }
 
-/// Evaluates a template with the record beside it. `lookups` know which references to `ssm` are secrets; what they are
-/// asked and do not know yet, they remember.
+/// Evaluates a template with the record beside it. `lookups` says which references to `ssm` are secrets, and records each
+/// parameter that it could not resolve.
 ///
 /// # Errors
 /// Returns `InvalidTemplate` if the template cannot be parsed.
@@ -63,13 +63,16 @@ pub fn wanted(
     lookups: &Lookups,
 ) -> Result<Wanted> {
     let template = Template::parse(template, key.stack.as_str())?;
+
     let stack_id =
         record.deploy().map_or_else(|| placeholder_stack_id(account, key), |deploy| deploy.stack_id);
     let stack_name = key.stack.flattened();
     let pseudo = PseudoParameters { stack_name, stack_id, ..selection::pseudo(key, account, &[]) };
+
     let previous = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
     let sources =
         ParameterSources { previous: previous.into_iter().collect(), ..ParameterSources::default() };
+
     // Without its parameters, nothing in the template can be evaluated.
     let evaluated = template::bind(&template, &sources).and_then(|bound| {
         let template = template.expand(&bound, &pseudo)?;
@@ -79,6 +82,7 @@ pub fn wanted(
     let Ok((bound, template, conditions)) = evaluated else {
         return Ok(Wanted { warnings: vec![not_evaluated(key)], ..Wanted::default() });
     };
+
     let scope = Scope {
         template: &template,
         pseudo: &pseudo,
@@ -88,6 +92,7 @@ pub fn wanted(
         imports: &NotRead,
         lookups,
     };
+
     let place = TemplateLocation::stack(key.stack.as_str());
     let mut wanted = Wanted::default();
     for (id, resource) in &template.resources {
@@ -98,6 +103,7 @@ pub fn wanted(
         });
         wanted.resources.insert(id.to_string(), known.collect());
     }
+
     (wanted.outputs, wanted.warnings) = outputs(&template, |value| template::evaluate(value, &scope, &place));
     Ok(wanted)
 }
@@ -135,9 +141,12 @@ fn outputs(
                 }
             },
         };
+
         if let Ok(value) = evaluate(&output.value) {
             values.insert(name.clone(), value);
         }
+
+        // An output is also published under its export name.
         if let Some(export) = export.filter(|export| export != name) {
             if template.outputs.contains_key(&export) {
                 unclear.insert(export);
@@ -146,6 +155,7 @@ fn outputs(
             }
         }
     }
+
     // Of two outputs with one export name, the later one is exported.
     for (export, output) in exported {
         match evaluate(&output.value) {
@@ -153,6 +163,7 @@ fn outputs(
             Err(_) => drop(values.remove(&export)),
         }
     }
+
     values.retain(|key, _| !unclear.contains(key));
     (values, Vec::new())
 }

@@ -42,7 +42,7 @@ fn location(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the store to which a text refers.
-pub fn named_in(text: &str) -> Option<&str> {
+pub(crate) fn named_in(text: &str) -> Option<&str> {
     location(text).map(|(store, _)| store)
 }
 
@@ -57,14 +57,14 @@ pub fn pieces(attribute: &str) -> Text {
 }
 
 /// Whether a secret is a part of an attribute that `Fn::Split` would have to look into.
-pub fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
+pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
     let Some((_, key)) = location(&secret.token) else { return false };
     let mut label = key.split('-').skip(1);
     label.next() == Some(PART) && label.all(|excluded| excluded != hex::encode(delimiter))
 }
 
 /// Returns the secret that stands for a text in Base64, if all secrets in the text are kept attributes.
-pub fn in_base64(text: &Text) -> Option<Secret> {
+pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
     if !text.secrets().all(is_kept) {
         return None;
     }
@@ -127,7 +127,7 @@ impl AttributeStore {
     }
 
     /// Returns a text with references in the place of all that is not visible anyway. The delimiters stay, so that templates can split it.
-    pub fn conceal_parts(
+    pub(crate) fn conceal_parts(
         &mut self,
         text: &str,
         delimiters: &BTreeSet<String>,

@@ -15,7 +15,7 @@ impl KnownTexts {
     }
 
     /// Adds the texts, numbers and keys of a document.
-    pub fn add_all(&mut self, document: &Value) {
+    pub(crate) fn add_all(&mut self, document: &Value) {
         match document {
             Value::Array(items) => items.iter().for_each(|item| self.add_all(item)),
             Value::Object(members) => {
@@ -43,7 +43,7 @@ pub fn is_arn(text: &str) -> bool {
 }
 
 /// Whether a text is the id of a network, an image or an instance, as handlers often look them up.
-pub fn is_id_of_ec2(text: &str) -> bool {
+pub(crate) fn is_id_of_ec2(text: &str) -> bool {
     const KINDS: [&str; 10] = ["ami", "eni", "i", "pl", "rtb", "sg", "subnet", "tgw", "vpc", "vpce"];
     text.split_once('-').is_some_and(|(kind, number)| {
         KINDS.contains(&kind)

@@ -28,7 +28,7 @@ pub enum Comparison {
 
 impl UndecidedValue {
     /// Whether the text on record refers to a secret of the user, and the desired one no longer does.
-    pub fn drops_reference(&self) -> bool {
+    pub(crate) fn drops_reference(&self) -> bool {
         let mut own = self.recorded.secrets().filter(|secret| secret.minted.is_none() && !is_kept(secret));
         own.any(|secret| self.desired.secrets().all(|other| other.token != secret.token))
     }

@@ -109,7 +109,7 @@ pub fn pieces(text: &str) -> Text {
 
 /// Splits a string into pieces. `piece` returns the piece for a dynamic reference, or `None` if the reference
 /// is ordinary text.
-pub fn pieces_with(text: &str, piece: impl Fn(&DynamicReference<'_>) -> Option<Piece>) -> Text {
+pub(crate) fn pieces_with(text: &str, piece: impl Fn(&DynamicReference<'_>) -> Option<Piece>) -> Text {
     let tokens = find_all(text);
     if tokens.is_empty() {
         return Text::plain(text);

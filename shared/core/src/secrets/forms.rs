@@ -34,7 +34,7 @@ struct Unescaped {
 
 impl Unescaped {
     /// Returns `None` if there are no escapes.
-    fn of(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let first = memchr::memchr(b'%', text.as_bytes())?;
         let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
         let mut positions = Vec::with_capacity(text.len());
@@ -131,7 +131,7 @@ impl Form {
 }
 
 impl Forms {
-    pub fn of(plain: &str) -> Self {
+    pub fn new(plain: &str) -> Self {
         let length = plain.chars().count();
         let head_bytes = plain.char_indices().nth(DISTINCT).map(|(position, _)| position);
 
@@ -167,7 +167,7 @@ impl Forms {
         for form in &self.all {
             form.find(within, &mut found);
         }
-        if let Some(unescaped) = within.unescaped.get_or_init(|| Unescaped::of(within.text)) {
+        if let Some(unescaped) = within.unescaped.get_or_init(|| Unescaped::parse(within.text)) {
             unescaped.find(&self.plain, &mut found);
             // In a form (WHATWG URL Standard), a plus sign stands for a space.
             if self.plain.contains(' ') {
@@ -252,7 +252,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn found(plain: &str, text: &str) -> Vec<String> {
-        let mut found = Forms::of(plain).find(&Haystack::new(text));
+        let mut found = Forms::new(plain).find(&Haystack::new(text));
         found.sort_by_key(|range| (range.start, std::cmp::Reverse(range.end)));
         found.dedup();
         found.into_iter().map(|range| text[range].to_owned()).collect()
@@ -319,7 +319,7 @@ mod tests {
 
         #[test]
         fn any_text_is_searched(plain in ".{0,12}", text in ".{0,40}") {
-            for range in Forms::of(&plain).find(&Haystack::new(&text)) {
+            for range in Forms::new(&plain).find(&Haystack::new(&text)) {
                 prop_assert!(text.get(range).is_some());
             }
         }

@@ -177,7 +177,7 @@ pub fn lift(stored: &Value, notes: Option<&Value>) -> Node {
 
 /// Restores the secrets in a part of a stored value whose position in that value is not known. Notes are
 /// found by the text of their string.
-pub fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
+pub(crate) fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
     match part {
         Value::String(text) => {
             let all = notes.and_then(Value::as_object).into_iter().flatten();

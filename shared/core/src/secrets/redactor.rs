@@ -76,7 +76,7 @@ impl Known {
             Some(key) => (CONNECTION.contains(&key), is_credential(key, plain)),
             None => (false, !is_address(plain)),
         };
-        Self { secret, forms: Forms::of(plain), number, connection, is_credential }
+        Self { secret, forms: Forms::new(plain), number, connection, is_credential }
     }
 
     fn is_credential_at(&self, text: &str, range: &Range<usize>) -> bool {

@@ -24,7 +24,7 @@ pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Val
 }
 
 /// Returns the update that a resource needs before its service can delete it.
-pub fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
+pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
     facts(type_name).before_delete?(properties)
 }
 
@@ -44,7 +44,7 @@ pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<St
 }
 
 /// Whether an identifier is one of [`rule`].
-pub fn is_rule(type_name: &str, identifier: &str) -> bool {
+pub(crate) fn is_rule(type_name: &str, identifier: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Rule) && identifier.contains("|{")
 }
 
@@ -65,7 +65,7 @@ pub fn takes_time(type_name: &str) -> bool {
 }
 
 /// Whether a last snapshot can be taken of resources of this type.
-pub fn takes_snapshot(type_name: &str) -> bool {
+pub(crate) fn takes_snapshot(type_name: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Volume)
         || find(type_name).is_some_and(|known| known.snapshot.is_some())
 }

@@ -63,7 +63,7 @@ fn revoke_default(calls: &mut Calls<'_>, id: &str) -> Step<()> {
 const REVOKED: &[&str] = &["InvalidPermission.NotFound", "InvalidParameterValue"];
 
 /// The rules with which a new group lets everything out. Only one in a VPC with IPv6 has the second.
-pub fn rules_of_new_group() -> [Value; 2] {
+pub(crate) fn rules_of_new_group() -> [Value; 2] {
     [json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0" }), json!({ "IpProtocol": "-1", "CidrIpv6": "::/0" })]
 }
 
@@ -71,17 +71,17 @@ pub fn rules_of_new_group() -> [Value; 2] {
 ///
 /// CDK removes it only when the group gets a real outbound rule, which may be a resource of its own. So its removal must not open the
 /// group, not even until that resource revokes the default again (<https://github.com/aws/aws-cdk/issues/987>).
-pub fn matches_no_traffic(rule: &Value) -> bool {
+pub(crate) fn matches_no_traffic(rule: &Value) -> bool {
     rule["CidrIp"] == "255.255.255.255/32" && rule["IpProtocol"] == "icmp" && rule["FromPort"] == 252
 }
 
 /// Whether the rules of a group can be changed by direct calls. Otherwise Cloud Control sets all of them.
-pub fn knows_rules(group: &Value) -> bool {
+pub(crate) fn knows_rules(group: &Value) -> bool {
     DIRECTIONS.iter().all(|[property, ..]| permissions(&items(group, property)).is_ok())
 }
 
 /// Whether EC2 takes two rules for the same. It adds the owner of the other group to a rule.
-pub fn is_same_rule(one: &Value, other: &Value) -> bool {
+pub(crate) fn is_same_rule(one: &Value, other: &Value) -> bool {
     let without_owner = |rule: &Value| {
         let mut rule = bare(rule);
         rule.as_object_mut().and_then(|rule| rule.shift_remove("SourceSecurityGroupOwnerId"));

@@ -22,7 +22,7 @@ use crate::name::{Account, Region};
 use crate::{json, schema};
 
 pub use checkpoint::{Checkpoint, Timeout, Waiting};
-pub use ec2_security_group::{is_same_rule, knows_rules, matches_no_traffic, rules_of_new_group};
+pub(crate) use ec2_security_group::{is_same_rule, matches_no_traffic, rules_of_new_group};
 pub(crate) use errors::handler_code;
 pub(crate) use lambda_function::NAME as LAMBDA_FUNCTION;
 pub use lambda_function::log_group_of_function;
@@ -224,13 +224,13 @@ const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
 ];
 
 /// Whether [`next_of_existence_check`] knows a type. The creates of the other types refuse what lacks their mark.
-pub fn has_existence_check(type_name: &str) -> bool {
+pub(crate) fn has_existence_check(type_name: &str) -> bool {
     EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
 }
 
 /// Whether the service may answer a create with the latest resource that exists, which has no mark. For such a type,
 /// [`next_of_existence_check`] finds the latest one, so that the journal has it before the create is sent.
-pub fn may_return_latest(type_name: &str) -> bool {
+pub(crate) fn may_return_latest(type_name: &str) -> bool {
     type_name == lambda_version::LATEST.name
 }
 
@@ -276,7 +276,7 @@ pub fn has_everyday_updates(type_name: &str) -> bool {
 }
 
 /// Whether the versions of cdkd whose journals name no providers have sent all calls of a type to Cloud Control.
-pub fn was_left_to_cloud_control(type_name: &str) -> bool {
+pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
     let later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
     has_everyday_updates(type_name) || later.iter().any(|known| known.name == type_name)
 }
@@ -288,7 +288,7 @@ pub fn is_only_way(type_name: &str) -> bool {
 
 /// Returns the path of a property that nobody can set, because the API of the service is the only way to a
 /// resource of this type, and the code of the type does not know the property.
-pub fn unknown_property(type_name: &str, properties: &Value) -> Option<String> {
+pub(crate) fn unknown_property(type_name: &str, properties: &Value) -> Option<String> {
     let only = ONLY.iter().find(|only| only.name == type_name)?;
     let known = TYPES.iter().find(|known| known.name == type_name)?;
     let mut properties = properties.as_object().into_iter().flatten();
@@ -339,7 +339,11 @@ pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
 }
 
 /// Returns the identifier of a resource whose type only its service supports, also if CloudFormation has given it the physical id.
-pub fn identifier_of_only_way(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
+pub(crate) fn identifier_of_only_way(
+    type_name: &str,
+    physical_id: &str,
+    properties: &Value,
+) -> Option<String> {
     ONLY.iter().find(|only| only.name == type_name).map(|only| (only.identifier)(physical_id, properties))
 }
 

@@ -74,7 +74,7 @@ pub(super) fn warning_about_release(step: &Step, record: &Record) -> Option<Stri
         });
     };
 
-    let Address { stack, .. } = Address::of(state)?;
+    let Address { stack, .. } = Address::from_state(state)?;
     let consequence = match step.operation {
         Operation::Replace => "its successor will not be there",
         Operation::Update if remains_until_changed(state) => "leaves it for this update",
@@ -94,7 +94,7 @@ fn cannot_go_back(type_name: &ResourceType, properties: &Value) -> bool {
 /// Warns of remaining resources that have just got another logical id or another stack. CloudFormation cannot follow them.
 pub(super) fn warnings_of_moves(tree: &StackTree<'_>, record: &Record) -> Vec<String> {
     let warning = |id: &ResourceAddress| {
-        let address = Address::of(record.view(id)?)?;
+        let address = Address::from_state(record.view(id)?)?;
         let (path, logical_id) = id.parts();
         let stack = tree.stack(&path).ok()?.pseudo.stack_id.split('/').nth(1)?;
         (address != Address { stack, logical_id: &logical_id }).then(|| {
@@ -147,7 +147,7 @@ fn take_over(step: &mut Step, physical_id: &PhysicalId) {
 }
 
 /// Returns the error for a resource that nobody can look for.
-pub fn no_identifier(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> Error {
+pub(crate) fn no_identifier(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> Error {
     let message = format!("the identifier of `{id}` ({type_name}) cannot be determined from `{physical_id}`");
     Error::new(Code::CannotAdopt, message)
 }
@@ -157,7 +157,7 @@ pub fn no_identifier(id: &str, type_name: &ResourceType, physical_id: &PhysicalI
 ///
 /// # Errors
 /// Returns `CannotAdopt` for a resource that the template does not have, that is on record already, or that nobody can find.
-pub fn adopt_existing(
+pub(crate) fn adopt_existing(
     plan: &mut Plan,
     account: &Account,
     record: &Record,
@@ -165,7 +165,7 @@ pub fn adopt_existing(
 ) -> Result<()> {
     let hint = "leave it out of `adopt`, and write its name or ARN into the app instead";
     let errors = existing.iter().filter_map(|(logical_id, physical_id)| {
-        let place = place(&plan.key, &logical_id);
+        let place = place(&plan.key, logical_id);
         let is_retyped = |state: &ResourceState| {
             plan.step(logical_id).is_ok_and(|step| is_other_type_of(state, &step.type_name, physical_id))
         };
@@ -216,7 +216,7 @@ pub fn adopt_existing(
 ///
 /// # Errors
 /// Returns `CannotAdopt`.
-pub fn check_id_of_policy(
+pub(crate) fn check_id_of_policy(
     address: &ResourceAddress,
     properties: &Value,
     physical_id: &PhysicalId,

@@ -61,7 +61,7 @@ pub(super) enum Outlook {
 
 impl Update {
     /// `likelihood` says how likely to change the least stable value is that the step was planned with.
-    pub fn of(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
+    pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
         is_in_place.then(|| Self {
             desired: step.desired.clone(),
@@ -72,7 +72,7 @@ impl Update {
     }
 
     /// Returns how likely a value is to change that every update renews, such as a version.
-    pub fn of_any_change(&self) -> ChangeLikelihood {
+    pub(crate) fn of_any_change(&self) -> ChangeLikelihood {
         if self.changed.is_empty() {
             self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
         } else {
@@ -138,7 +138,7 @@ pub(super) struct Creation {
 }
 
 impl Creation {
-    pub fn of(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
+    pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         let is_new = matches!(step.operation, Operation::Create | Operation::Replace);
         is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
     }

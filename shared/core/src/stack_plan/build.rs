@@ -49,11 +49,12 @@ pub fn build(
     build_restoring(tree, record, imports, recreate, None, false)
 }
 
-/// Like [`build`]. In a rollback, it takes the resources of the earlier deploy into use again.
+/// Like [`build`]. In a rollback, it takes the resources of the earlier deploy into use again. `is_adoption` says that the run takes
+/// the stack over from CloudFormation.
 ///
 /// # Errors
 /// Returns those of [`build`], and `CannotRollBack` for a resource with data that exists and cannot return.
-pub fn build_restoring(
+pub(crate) fn build_restoring(
     tree: &StackTree<'_>,
     record: &Record,
     imports: &dyn Imports,
@@ -61,12 +62,14 @@ pub fn build_restoring(
     restoration: Option<&Restoration>,
     is_adoption: bool,
 ) -> Result<Plan> {
-    let own = tree.dependencies()?;
-    let needs = nested::graph(tree, &own);
+    // `dependencies` has what the templates say. `needs` also has the edges into and out of nested stacks.
+    let dependencies = tree.dependencies()?;
+    let needs = nested::graph(tree, &dependencies);
     let order = dependencies_first(&needs)?;
     let weights = weights(&needs, &order, |id| {
         tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
     });
+
     let planned_values = PlannedResources::nothing(record);
     let imports = &planned_values.with_imports(imports);
     let planner = Planner {
@@ -77,9 +80,10 @@ pub fn build_restoring(
         recreate,
         restoration,
         is_adoption,
-        pins: Pins { tree, needs: &own, record },
+        pins: Pins { tree, needs: &dependencies, record },
         warnings: RefCell::default(),
     };
+
     let key = &tree.stack(&StackPath::ROOT)?.key;
     let mut applies: Vec<Step> = Vec::new();
     let mut unchanged = 0;
@@ -88,24 +92,33 @@ pub fn build_restoring(
     let mut warnings = Vec::new();
     for id in &order {
         let Some((stack, resource)) = tree.resource(id) else { continue };
+
         if is_passed_over(resource) {
             let reason = facts(&resource.type_name).passed_over_because;
             warnings.extend(reason.map(|reason| format!("`{id}` is left out, because {reason}")));
             continue;
         }
-        let own = own.get(id).map(Vec::as_slice).unwrap_or_default();
+
+        let dependencies = dependencies.get(id).map(Vec::as_slice).unwrap_or_default();
+
+        // A nested stack has a step if anything in it has one.
         let step = if tree.stack(&id.nested_stack()).is_ok() {
-            planner.nested(id, resource, own, applies.iter().any(|step| step.id.is_inside(id)))
+            planner.nested(id, resource, dependencies, applies.iter().any(|step| step.id.is_inside(id)))
         } else {
-            planner.step(id, resource, own, &applies)
+            planner.step(id, resource, dependencies, &applies)
         };
+
         match step {
             Ok(Some(mut step)) => {
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
-                planned_values.note(&step, planned_values.met.get());
-                change_likelihoods
-                    .extend(planned_values.met.get().map(|likelihood| (id.clone(), likelihood)));
+
+                let likelihood = planned_values.met.get();
+                planned_values.note(&step, likelihood);
+                if let Some(likelihood) = likelihood {
+                    change_likelihoods.insert(id.clone(), likelihood);
+                }
+
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(super::update_route::warnings(&step));
                 warnings.extend(super::rotation::warning_about_new_value(&step));
@@ -116,21 +129,13 @@ pub fn build_restoring(
             Err(error) => errors.push(error.place(&place(&stack.key, &id.logical_id()))),
         }
     }
+
     Error::all(errors)?;
     warnings.extend(planner.warnings.take());
     warnings.extend(super::adopt::warnings_of_moves(tree, record));
 
-    let ids: HashSet<ResourceAddress> = applies.iter().map(|step| step.id.clone()).collect();
-    for step in &mut applies {
-        if step.provisioner.has_hidden_dependencies() {
-            // Its handler may call another function whose code changes.
-            let all = reachable(step.needs.clone(), |need| needs.get(need).cloned().unwrap_or_default());
-            step.needs = all.into_iter().filter(|need| ids.contains(need)).collect();
-        } else {
-            // A step waits only for other steps. A resource without a step exists already.
-            step.needs.retain(|need| ids.contains(need));
-        }
-    }
+    wait_only_for_steps(&mut applies, &needs);
+
     let mut deletes = deletes_in(tree, record)?;
     if let Some(restoration) = restoration {
         cancel_deletes(&applies, &mut deletes);
@@ -139,8 +144,10 @@ pub fn build_restoring(
         warnings.extend(restoration.spare(&mut deletes));
         warnings.extend(restoration.warnings_of_successors(&applies, record));
     }
+
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
     warnings.extend(super::parts::warnings(applies.iter().chain(&deletes)));
+
     let mut plan = Plan {
         parameters: tree
             .parameters(&StackPath::ROOT, ValueSources { resources: &planned_values, imports })?,
@@ -153,9 +160,24 @@ pub fn build_restoring(
         moved_resources: record.arrived_resources().cloned().collect(),
         ..Plan::new(key)
     };
+
     plan.warnings.extend(warnings);
     plan.warnings.extend(plan.repointed());
     Ok(plan)
+}
+
+/// Lets each step wait only for other steps. A resource without a step exists already.
+fn wait_only_for_steps(steps: &mut [Step], graph: &IndexMap<ResourceAddress, Vec<ResourceAddress>>) {
+    let ids: HashSet<ResourceAddress> = steps.iter().map(|step| step.id.clone()).collect();
+
+    for step in steps {
+        // The handler of a custom resource may call another function whose code changes, so it waits for indirect dependencies too.
+        if step.provisioner.has_hidden_dependencies() {
+            let all = reachable(step.needs.clone(), |need| graph.get(need).cloned().unwrap_or_default());
+            step.needs = all.into_iter().collect();
+        }
+        step.needs.retain(|need| ids.contains(need));
+    }
 }
 
 /// Plans the step of each resource.
@@ -180,7 +202,7 @@ pub(super) struct Action {
 }
 
 /// Whether the resource with this id stays on record, also in a nested stack (see [`is_wanted`]).
-pub fn is_wanted_in(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
+pub(crate) fn is_wanted_in(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
     tree.resource(address)
         .is_some_and(|(stack, _)| is_wanted(&stack.template, &stack.conditions, &address.logical_id()))
 }
@@ -204,29 +226,40 @@ fn warning_of_type(step: &Step) -> Option<String> {
     facts(&step.type_name).warning?(&step.id, &step.desired)
 }
 
-/// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
+/// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one. `left` is its delete.
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
-    let state =
-        left.before.as_ref().filter(|before| left.id != left.address && Remnant::of(before).is_none())?;
+    let state = left.before.as_ref()?;
+    let is_pending_delete = left.id != left.address;
+    if !is_pending_delete || Remnant::of(state).is_some() {
+        return None;
+    }
+
     let step = applies.iter().find(|step| step.id == left.address && step.type_name == left.type_name)?;
-    let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
-    (is_new && !step.is_forced() && step.restores.is_none() && step.provisioner.can_import()).then(|| {
-        format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.id())
-    })
+    let needs_resource = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
+    if !needs_resource || step.is_forced() || step.restores.is_some() || !step.provisioner.can_import() {
+        return None;
+    }
+
+    Some(format!(
+        "`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template",
+        step.id,
+        state.id()
+    ))
 }
 
 impl Planner<'_> {
+    /// Returns where expressions get their values: from the record and the steps that are planned so far, and from other stacks.
     pub fn known(&self) -> ValueSources<'_> {
         ValueSources { resources: self.planned_values, imports: self.imports }
     }
 
-    /// Plans the step of a resource, if it needs one. `own` are its dependencies, all in its own stack, and `earlier` are the steps
+    /// Plans the step of a resource, if it needs one. `dependencies` are its dependencies, all in its own stack, and `earlier` are the steps
     /// that are planned so far.
     fn step(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
-        own: &[ResourceAddress],
+        dependencies: &[ResourceAddress],
         earlier: &[Step],
     ) -> Result<Option<Step>> {
         let type_name = &resource.type_name;
@@ -234,14 +267,18 @@ impl Planner<'_> {
         let schema = &*schema_of(type_name)?;
         let same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: same_type });
+        // While the properties are evaluated, `met` notes whether they use a value that an earlier step may change.
         self.planned_values.met.set(None);
-
         let desired = self.tree.properties(address, self.known())?;
         check_names(schema, &desired)?;
-        let remains = self.is_adoption || same_type.is_some_and(|state| Address::of(state).is_some());
+
+        // A resource that remains in a stack of CloudFormation may have properties that cdkd could not give to a new one.
+        let remains = self.is_adoption || same_type.is_some_and(|state| Address::from_state(state).is_some());
         check_service_only(type_name, &desired, remains)?;
         let as_new_resource = check_service_only(type_name, &desired, self.is_adoption);
-        let met_change = self.planned_values.met.get().is_some();
+        let uses_changing_value = self.planned_values.met.get().is_some();
+
+        // The record and the template are brought into the same form, so that they can be compared.
         let tags = self.tree.tags(&address.stack(), self.known())?;
         let state = self.record.view(address);
         let unread = self.unread(&desired);
@@ -256,6 +293,7 @@ impl Planner<'_> {
             }
         }
 
+        // Where the record has only a mask, the values are assumed to be the same, and the update finds out.
         let mut undecided = masked::undecided_pointers(&before, &desired);
         if let Some(desired) = &with_unknowns {
             undecided
@@ -268,35 +306,42 @@ impl Planner<'_> {
         if let Some(earlier) = self.returning(address, change, is_certain)? {
             return self.restoring_step(address, resource, provider, desired, earlier).map(Some);
         }
+
+        // A resource whose only change is the place of its assets is shown as such.
         let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
                 PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
             });
+
         let is_forced = self.recreate.iter().any(|forced| forced == address);
         let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
         let freshness =
-            same_type.and_then(|state| self.freshness(address, state, own, earlier, &is_replaced));
+            same_type.and_then(|state| self.freshness(address, state, dependencies, earlier, &is_replaced));
         let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
+
         let (operation, why) = match state {
             None => (Operation::Create, Vec::new()),
             Some(state) => match change.plan(state, is_forced, outdated_by.map(String::from))? {
                 RequiredChange::Replace { because } => (Operation::Replace, because),
                 _ if assumed.is_some() => (Operation::Update, schema::changed(&before, &desired)),
                 RequiredChange::Update { changed } => (Operation::Update, changed),
-                RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
-                RequiredChange::Same if differs_on_record(state, resource, own) => {
+                RequiredChange::Same if uses_changing_value || is_doubtful => (Operation::Check, Vec::new()),
+                RequiredChange::Same if differs_on_record(state, resource, dependencies) => {
                     (Operation::Note, Vec::new())
                 }
                 RequiredChange::Same => return Ok(None),
             },
         };
+
         if operation == Operation::Replace {
             as_new_resource?;
         }
         if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
             check_parts(type_name, &desired)?;
         }
+
+        // An update may turn out to need a replacement once all values are known. The plan has to say so, or the deploy may not do it.
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = is_in_place
             && state.is_some_and(|state| {
@@ -315,8 +360,9 @@ impl Planner<'_> {
                 // A value that may only be masked never allows a loss of data.
                 let if_different =
                     assumed.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
-                is_doubtful || if_different || needs_new(&desired) || met_change && at_worst()
+                is_doubtful || if_different || needs_new(&desired) || uses_changing_value && at_worst()
             });
+
         let action = Action { provider, operation, why };
         let mut step = self.step_of(address, resource, action, desired, self.record.resource(address))?;
         if may_replace && let Some(old) = &step.before {
@@ -326,7 +372,8 @@ impl Planner<'_> {
         Ok(Some(Step { repoints, may_replace, ..step }))
     }
 
-    /// Says what a rollback gives a logical id back. `is_certain` says that all desired values are known.
+    /// Returns the earlier resource that a rollback gives back to a logical id, if there is one and it fits the template. `is_certain`
+    /// says that all desired values are known.
     fn returning(
         &self,
         address: &ResourceAddress,
@@ -334,9 +381,13 @@ impl Planner<'_> {
         is_certain: bool,
     ) -> Result<Option<&ResourceState>> {
         let Some(restoration) = self.restoration else { return Ok(None) };
+
+        // A resource without data can be created anew instead.
         let refusal = |error: Error| {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
+
+        // `if_it_fits` is `None` if the logical id has the right resource already.
         let (state, if_it_fits) = match restoration.earlier(address, self.record) {
             None => match self.record.view(address).filter(|state| restoration.has(address, state)) {
                 Some(current) => (current, None),
@@ -349,6 +400,7 @@ impl Planner<'_> {
             Some(earlier) if !earlier.has_properties() => return Ok(Some(earlier.state())),
             Some(earlier) => (earlier.state(), Some(earlier.state())),
         };
+
         match (PropertyChange { before: state.properties(), ..change }).required() {
             RequiredChange::Replace { .. }
                 if is_certain
@@ -393,14 +445,16 @@ impl Planner<'_> {
         &self,
         address: &ResourceAddress,
         state: &ResourceState,
-        own: &[ResourceAddress],
+        dependencies: &[ResourceAddress],
         earlier: &[Step],
         is_replaced: &dyn Fn() -> bool,
     ) -> Option<Freshness> {
-        let freshness = Capture::of(state, own)?.freshness(state, self.record, earlier)?;
+        let freshness = Capture::for_snapshot(state, dependencies)?.freshness(state, self.record, earlier)?;
+
         if freshness == Freshness::Current {
             return Some(freshness);
         }
+
         let Some(pin) = self.pins.of(address, state, earlier) else { return Some(freshness) };
         if let Freshness::Outdated(source) = freshness
             && !is_replaced()
@@ -426,7 +480,7 @@ impl Planner<'_> {
     }
 
     /// Creates a step. The caller sets `needs` and `weight`, which come from the dependency graph.
-    pub fn step_of(
+    pub(crate) fn step_of(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
@@ -440,6 +494,8 @@ impl Planner<'_> {
         if provider.has_own_stack() {
             single_resource_stack::check_limits(&resource.type_name, &desired)?;
         }
+
+        // Cloud Control limits the length of a document.
         // Types that cdkd creates through their services have no such limit.
         if provider.patches_live_model() && !services::knows(&resource.type_name) {
             let schema = &*schema_of(&resource.type_name)?;
@@ -452,12 +508,14 @@ impl Planner<'_> {
             };
             check_length(&resource.type_name, length)?;
         }
+
         let policy = match &state {
             Some(old) if operation == Operation::Replace => {
                 replacement_policy(resource.update_replace_policy, old, &resource.type_name)
             }
             _ => deletion_policy(resource.deletion_policy, &resource.type_name, &desired),
         };
+
         Ok(Step {
             id: address.to_owned(),
             stack: self.tree.stack(&address.stack())?.key.stack.to_string(),
@@ -486,7 +544,11 @@ impl Planner<'_> {
 }
 
 /// Whether the dependencies or policies on record differ from those in the template, or the record has the resource as a leftover.
-pub fn differs_on_record(state: &ResourceState, resource: &Resource, needs: &[ResourceAddress]) -> bool {
+pub(crate) fn differs_on_record(
+    state: &ResourceState,
+    resource: &Resource,
+    needs: &[ResourceAddress],
+) -> bool {
     !state.depends_on().eq(needs.iter())
         || state.deletion_policy() != resource.deletion_policy
         || state.update_replace_policy() != resource.update_replace_policy

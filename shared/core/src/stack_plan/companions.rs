@@ -5,13 +5,13 @@ use crate::resource_types::{OnDelete, companion};
 use crate::state::{Record, ResourceState};
 
 /// Returns what the delete of a resource state does to the data of another resource.
-pub fn on_delete(state: &ResourceState) -> OnDelete {
+pub(crate) fn on_delete(state: &ResourceState) -> OnDelete {
     companion(state.type_name())
         .map_or(OnDelete::KeepsData, |companion| (companion.on_delete)(state.properties()))
 }
 
 /// Whether `state` is that of a companion whose handler works on the resource of `target`.
-pub fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
+pub(crate) fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
     companion(state.type_name()).is_some_and(|companion| {
         companion.target_type == target.type_name() && state.properties()[companion.target] == target.id()
     })
@@ -39,14 +39,14 @@ pub(super) fn spare_what_stays(deletes: &mut [Step]) {
 }
 
 /// Returns the resource that the handler of a companion deletes as a whole.
-pub fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
+pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
     let companion =
         companion(state.type_name()).filter(|companion| companion.deletes_target(state.properties()))?;
     Some(ResourceState::new(companion.target_type, state.properties()[companion.target].as_str()?))
 }
 
 /// Takes companions off the record without a call, if their handlers would delete a resource that the stack keeps or imports.
-pub fn spare_kept_targets(plan: &mut Plan, record: &Record) {
+pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
     let is_kept = |target: ResourceState| {
         let is_of_target = |step: &Step| {
             step.type_name == target.type_name() && step.identifier.as_ref() == Some(target.id())

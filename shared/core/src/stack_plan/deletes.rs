@@ -28,7 +28,7 @@ pub fn deletes(
 }
 
 /// Like [`deletes`], for what the templates do not have any more. Resources that they list as forgotten stay in AWS.
-pub fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
+pub(crate) fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
     let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
     let retained = Retained { listed: &listed, all: false };
     deletes_but(&tree.stack(&StackPath::ROOT)?.key, record, |id| is_wanted_in(tree, id), &retained)
@@ -56,19 +56,26 @@ pub(super) fn deletes_but(
     wanted: impl Fn(&ResourceAddress) -> bool,
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
-    let mut gone: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = record
-        .resource_states()
-        .filter(|(id, _)| !wanted(id))
-        .map(|(id, state)| (id.to_owned(), (id.to_owned(), state.clone())))
-        .collect();
-    let mut held = HashSet::new();
-    for (number, pending) in record.pending_deletes().into_iter().enumerate() {
-        // If a resource state has the physical resource again, it is in use (requirements P8, P11).
-        if record.resource_states().any(|(id, state)| pending.is_held_by(id, state)) {
-            held.insert(pending.address().pending_delete(number));
+    // The key is the id of a step. It differs from the address for a pending delete, because an address can have several.
+    let mut gone: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = IndexMap::new();
+    for (address, state) in record.resource_states() {
+        if !wanted(address) {
+            gone.insert(address.clone(), (address.clone(), state.clone()));
         }
-        gone.insert(pending.address().pending_delete(number), (pending.address().clone(), pending.state));
     }
+
+    let mut in_use_again = HashSet::new();
+    for (number, pending) in record.pending_deletes().into_iter().enumerate() {
+        let id = pending.address().pending_delete(number);
+
+        // If a resource state has the physical resource again, it is in use (requirements P8, P11).
+        if record.resource_states().any(|(address, state)| pending.is_held_by(address, state)) {
+            in_use_again.insert(id.clone());
+        }
+        gone.insert(id, (pending.address().clone(), pending.state));
+    }
+
+    // A nested stack that stays keeps all that is in it.
     let is_listed =
         |address: &ResourceAddress| retained.listed.iter().any(|kept| kept.as_str() == address.logical_id());
     let is_retained_stack = |stack: ResourceAddress| {
@@ -77,32 +84,39 @@ pub(super) fn deletes_but(
     let is_kept = |address: &ResourceAddress| {
         retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
     };
-    let needs = Some(nested::before_delete(record, &gone, true));
-    let needs = needs.filter(|needs| dependencies_first(needs).is_ok());
-    let needs = needs.unwrap_or_else(|| nested::before_delete(record, &gone, false));
-    // If the dependencies on record form a circle, the stack can still be deleted, in the reverse order of
+
+    // If the dependencies on record form a circle, fewer of them count. If they still do, the stack is deleted in the reverse order of
     // the record.
+    let mut needs = nested::before_delete(record, &gone, true);
+    if dependencies_first(&needs).is_err() {
+        needs = nested::before_delete(record, &gone, false);
+    }
     let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
     let weights = weights(&needs, &order, |_| 1);
+
     let mut steps = Vec::new();
     for id in order.iter().rev() {
         let Some((address, state)) = gone.get(id) else { continue };
         let kept = is_kept(address);
         let policy = if kept { DeletionPolicy::Retain } else { policy_of(state) };
+
+        // A resource that has moved to another stack, or is in use again, only leaves the list of pending deletes.
         let has_left = id != address && state.destination().is_some();
-        let operation = if held.contains(id) || has_left && !kept {
+        let operation = if in_use_again.contains(id) || has_left && !kept {
             Operation::Note
         } else if kept || !is_deleted(state) {
             Operation::Retain
         } else {
             Operation::Delete
         };
+
         let type_name = state.type_name();
         let properties = &Value::Null;
         schema_of(type_name)
             .and_then(|_| check_missing_stack(state, operation, properties))
             .map_err(|error| error.place(&place(key, address)))?;
         let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
+
         let dependents = needs.iter().filter(|(_, list)| list.contains(id));
         steps.push(Step {
             id: id.clone(),
@@ -130,6 +144,7 @@ pub(super) fn deletes_but(
             policy: Some(policy),
         });
     }
+
     companions::spare_what_stays(&mut steps);
     Ok(steps)
 }
@@ -154,7 +169,7 @@ pub(super) fn deletion_policy(
 }
 
 /// Returns the deletion policy that applies to a resource state.
-pub fn policy_of(state: &ResourceState) -> DeletionPolicy {
+pub(crate) fn policy_of(state: &ResourceState) -> DeletionPolicy {
     if state.is_unfinished() && state.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
         // The deploy that creates the resource has failed.
         return DeletionPolicy::Delete;
@@ -163,11 +178,11 @@ pub fn policy_of(state: &ResourceState) -> DeletionPolicy {
 }
 
 /// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (requirement P12).
-pub fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> bool {
+pub(crate) fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> bool {
     policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
 }
 
 /// Whether the policy of a resource state deletes its resource.
-pub fn is_deleted(state: &ResourceState) -> bool {
+pub(crate) fn is_deleted(state: &ResourceState) -> bool {
     is_deleting(policy_of(state), state.type_name())
 }

@@ -40,7 +40,11 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
 }
 
 /// Spells an identifying property as the template does, if both mean the same. A replacement would collide with the resource itself.
-pub fn take_spelling(type_name: &ResourceType, before: &mut Cow<'_, Value>, desired: impl FnOnce() -> Value) {
+pub(crate) fn take_spelling(
+    type_name: &ResourceType,
+    before: &mut Cow<'_, Value>,
+    desired: impl FnOnce() -> Value,
+) {
     let Some(spelling) = facts(type_name).spelling else { return };
     let name = spelling.property;
     let desired = desired();
@@ -161,7 +165,7 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
 }
 
 /// Returns the properties that are removed, and that no [`patch`] resets.
-pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+pub(crate) fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     let removed = changed(before, desired).into_iter().filter(|name| desired.get(name).is_none());
     let never_reset = removed.filter(|name| reset(&schema.type_name, name, desired) == Some(Reset::Never));
 
@@ -269,12 +273,12 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
 }
 
 /// The lists of a type to which other resources add items, such as the policies of a role. Cloud Control sets them as a whole.
-pub fn shared_lists(type_name: &ResourceType) -> &'static [&'static str] {
+pub(crate) fn shared_lists(type_name: &ResourceType) -> &'static [&'static str] {
     facts(type_name).shared_lists
 }
 
 /// Whether a patch changes a list to which other resources may have added items.
-pub fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> bool {
+pub(crate) fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> bool {
     let is_shared = |name: String| shared_lists(type_name).contains(&name.as_str());
     patch.iter().filter_map(patched).any(is_shared)
 }

@@ -12,7 +12,7 @@ use crate::resource_types::facts;
 use crate::schedule::Needs;
 
 /// Whether others can use a resource of this type before AWS has finished it.
-pub fn is_usable_early(type_name: &ResourceType) -> bool {
+pub(crate) fn is_usable_early(type_name: &ResourceType) -> bool {
     facts(type_name).usable_early_by.is_some()
 }
 
@@ -28,7 +28,7 @@ pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
 ///
 /// A step also waits for resources that it needs only through others. The handler of a custom resource may
 /// write to a table whose name its function has got early, so the custom resource waits for the table, too.
-pub fn early_needs(
+pub(crate) fn early_needs(
     applies: &[Step],
     depends_on: impl Fn(&ResourceAddress) -> Vec<ResourceAddress>,
 ) -> Vec<Needs> {
@@ -72,7 +72,7 @@ pub fn early_needs(
 
 /// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what
 /// each step waits for, and `exported` which resources have to be finished because their importers cannot wait for them.
-pub fn stabilize_later(
+pub(crate) fn stabilize_later(
     applies: &[Step],
     needs: &[Needs],
     exported: &BTreeSet<&LogicalId>,

@@ -11,7 +11,7 @@ use crate::services;
 use crate::value::MASK;
 
 /// Whether a patch for this type depends on the model that AWS has.
-pub fn has_refused_echoes(type_name: &ResourceType) -> bool {
+pub(crate) fn has_refused_echoes(type_name: &ResourceType) -> bool {
     facts(type_name).drop_refused_echoes.is_some()
 }
 

@@ -27,7 +27,11 @@ pub fn kind_of(type_name: &ResourceType) -> &str {
 }
 
 /// Whether a physical id means the resource of a state, under another type than that has.
-pub fn is_other_type_of(state: &ResourceState, type_name: &ResourceType, physical_id: &PhysicalId) -> bool {
+pub(crate) fn is_other_type_of(
+    state: &ResourceState,
+    type_name: &ResourceType,
+    physical_id: &PhysicalId,
+) -> bool {
     state.type_name() != type_name
         && kind_of(state.type_name()) == kind_of(type_name)
         && state.id() == physical_id
@@ -57,12 +61,12 @@ impl ResourceIdentity {
     }
 
     /// Whether the resource is named after a resource on record, as a policy is after its role.
-    pub fn belongs_to(&self, parent: &ResourceState) -> bool {
+    pub(crate) fn belongs_to(&self, parent: &ResourceState) -> bool {
         self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.id()))
     }
 
     /// Whether the resource is the same in all regions.
-    pub fn is_global(&self) -> bool {
+    pub(crate) fn is_global(&self) -> bool {
         is_of_iam(&self.kind)
     }
 
@@ -74,14 +78,14 @@ impl ResourceIdentity {
 
 /// A physical resource that exists, and that a call deletes when its state goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PhysicalResource {
+pub(crate) struct PhysicalResource {
     pub identity: ResourceIdentity,
     pub type_name: ResourceType,
     pub identifier: PhysicalId,
 }
 
 /// Returns the physical resource that a resource state names, or its parts.
-pub fn physical_resources(address: &ResourceAddress, state: &ResourceState) -> Vec<PhysicalResource> {
+pub(crate) fn physical_resources(address: &ResourceAddress, state: &ResourceState) -> Vec<PhysicalResource> {
     let properties = state.properties();
     let physical = |(type_name, identifier): (ResourceType, PhysicalId)| {
         // Handlers may give several custom resources the same physical id, and delete each of them.
@@ -109,7 +113,7 @@ pub struct Described {
 }
 
 impl Described {
-    pub(crate) fn of(type_name: &ResourceType, properties: Value) -> Option<Self> {
+    pub(crate) fn from_properties(type_name: &ResourceType, properties: Value) -> Option<Self> {
         let identifier = schema::identifier(&*schema::lookup(type_name)?, &properties).map(PhysicalId::from);
         let identity = ResourceIdentity::of(type_name, identifier.as_ref(), &properties)?;
         Some(Self { identity, type_name: type_name.to_owned(), identifier, properties })
@@ -120,22 +124,23 @@ impl Described {
 /// tell.
 pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described> {
     match schema::expand(type_name, properties) {
-        Some(parts) => {
-            parts.into_iter().filter_map(|part| Described::of(&part.type_name.into(), part.desired)).collect()
-        }
-        None => Described::of(type_name, properties.clone()).into_iter().collect(),
+        Some(parts) => parts
+            .into_iter()
+            .filter_map(|part| Described::from_properties(&part.type_name.into(), part.desired))
+            .collect(),
+        None => Described::from_properties(type_name, properties.clone()).into_iter().collect(),
     }
 }
 
 /// Returns the attachments that a resource has in a list if it has these properties, such as the policies of
 /// a role.
-pub fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
+pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
     let Some(embedded) = &facts(state.type_name()).embedded else { return Vec::new() };
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
     let describe = |item: &Value| {
         let mut item = item.clone();
         item[embedded.parent] = json!(state.id());
-        Described::of(&embedded.type_name.into(), item)
+        Described::from_properties(&embedded.type_name.into(), item)
     };
     items.filter_map(describe).collect()
 }

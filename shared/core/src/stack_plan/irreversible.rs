@@ -8,12 +8,12 @@ use crate::resource_types::facts;
 use crate::{json, schema};
 
 /// Whether a patch sets a property that AWS never lowers.
-pub fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
+pub(crate) fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
     patch.iter().filter_map(schema::patched).any(|name| facts(type_name).only_grows.contains(&name.as_str()))
 }
 
 /// Returns the property that an operation of a patch would lower, although AWS refuses that.
-pub fn lowered(type_name: &ResourceType, live: &Value, operation: &Value) -> Option<String> {
+pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value) -> Option<String> {
     let name =
         schema::patched(operation).filter(|name| facts(type_name).only_grows.contains(&name.as_str()))?;
 

@@ -102,6 +102,6 @@ fn with_waiting(deletes: &[Step], is_meant: impl Fn(&ResourceState) -> bool) -> 
 }
 
 /// Returns the command with which a stack gives up a leftover.
-pub fn release_command(key: &RecordKey, state: &ResourceState) -> String {
+pub(crate) fn release_command(key: &RecordKey, state: &ResourceState) -> String {
     format!("cdkdctl release {} --region {} --resource {}", key.stack, key.region, quoted(state.id()))
 }

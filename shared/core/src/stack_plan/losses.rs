@@ -9,24 +9,24 @@ use crate::schema;
 use crate::state::{Record, ResourceState};
 
 /// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it.
-pub fn loses_data(step: &Step) -> bool {
+pub(crate) fn loses_data(step: &Step) -> bool {
     destroys_data(step) || abandons_data(step)
 }
 
 /// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
-pub fn abandons_data(step: &Step) -> bool {
+pub(crate) fn abandons_data(step: &Step) -> bool {
     let is_store = step.before.as_ref().is_some_and(|state| holds_data_of_app(state.type_name()));
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
     step.has_empty_successor || is_store && is_replaced && step.retains()
 }
 
 /// Whether a step is that of a resource without data, which gives up a store of another stack for an empty one.
-pub fn gives_up_store(step: &Step) -> bool {
+pub(crate) fn gives_up_store(step: &Step) -> bool {
     step.has_empty_successor && !holds_data(&step.type_name)
 }
 
 /// Returns the resource with data that a step replaces because the template gives its logical id another type.
-pub fn retyped_store(step: &Step) -> Option<&ResourceState> {
+pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
     let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
     (is_retyped && loses_data(step) && !step.has_empty_successor).then_some(old)
@@ -34,7 +34,7 @@ pub fn retyped_store(step: &Step) -> Option<&ResourceState> {
 
 /// Whether a step may delete a resource that holds data, or the data in it. A last snapshot counts as a loss, because nothing
 /// uses it.
-pub fn destroys_data(step: &Step) -> bool {
+pub(crate) fn destroys_data(step: &Step) -> bool {
     if let Some((companion, state)) = companion(&step.type_name).zip(step.before.as_ref()) {
         let effect = on_delete(state);
         // A companion that gets another target gives up the old one, also if that was only attempted.
@@ -50,7 +50,7 @@ pub fn destroys_data(step: &Step) -> bool {
 }
 
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
-pub fn breaks_protection(step: &Step) -> bool {
+pub(crate) fn breaks_protection(step: &Step) -> bool {
     // Any update of a custom resource may turn out to be a replacement.
     let is_foreseeable = !schema::is_custom(&step.type_name) || step.operation == Operation::Delete;
     let is_protected = step.before.as_ref().is_some_and(ResourceState::is_protected);
@@ -67,7 +67,7 @@ pub fn breaks_protection(step: &Step) -> bool {
 }
 
 /// Whether a step is an update of which only AWS can tell whether it needs a new resource.
-pub fn is_left_to_aws(step: &Step) -> bool {
+pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     let Some(before) = step.before.as_ref() else {
         return false;
     };
@@ -91,7 +91,7 @@ pub fn deletes_data(state: &ResourceState) -> bool {
 /// Whether a step may destroy the data that a move has just kept. `record` is the one from which the step was planned.
 ///
 /// Either the template is from before the move, or a custom resource has stayed behind whose handler may empty the resource.
-pub fn undoes_move(step: &Step, record: &Record) -> bool {
+pub(crate) fn undoes_move(step: &Step, record: &Record) -> bool {
     let Some(state) = step.before.as_ref() else {
         return false;
     };

@@ -15,7 +15,7 @@ use crate::state::ResourceState;
 use crate::value::MASK;
 
 /// Returns the JSON pointers of the texts whose stored forms differ, although they may stand for the same value.
-pub fn undecided_pointers(before: &Value, desired: &Value) -> Vec<String> {
+pub(crate) fn undecided_pointers(before: &Value, desired: &Value) -> Vec<String> {
     let mut pointers = Vec::new();
     collect_undecided(before, desired, "", &mut pointers);
     pointers
@@ -59,7 +59,7 @@ fn may_be_same(old: &str, new: &str) -> bool {
 }
 
 /// Returns the properties on record as they are if the values at these pointers are the desired ones.
-pub fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Value {
+pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Value {
     let mut assumed = before.clone();
     for pointer in pointers {
         if let (Some(old), Some(new)) = (assumed.pointer_mut(pointer), desired.pointer(pointer)) {
@@ -70,7 +70,7 @@ pub fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Valu
 }
 
 /// Returns how messages name the values at some pointers.
-pub fn name_values(pointers: &[String]) -> String {
+pub(crate) fn name_values(pointers: &[String]) -> String {
     let names: Vec<String> =
         pointers.iter().map(|pointer| json::segments(pointer).collect::<Vec<_>>().join(".")).collect();
     names.join(", ")

@@ -6,7 +6,7 @@ mod adopt;
 mod attributes;
 mod build;
 mod calls;
-pub mod companions;
+pub(crate) mod companions;
 mod coordination;
 mod deletes;
 pub mod diagnostics;
@@ -14,12 +14,12 @@ mod diff;
 mod early;
 mod echoes;
 pub mod identity;
-pub mod irreversible;
+pub(crate) mod irreversible;
 pub mod leftovers;
 pub mod live;
 pub mod losses;
 pub mod masked;
-pub mod masked_responses;
+pub(crate) mod masked_responses;
 mod nested;
 mod order;
 pub mod ownership;
@@ -47,35 +47,42 @@ pub mod view;
 
 use std::collections::BTreeMap;
 
-pub use adopt::{adopt, adopt_existing, check_adoption, check_id_of_policy, no_identifier};
-pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
+pub use adopt::{adopt, check_adoption};
+pub(crate) use adopt::{adopt_existing, check_id_of_policy, no_identifier};
+pub use build::{build, is_wanted};
+pub(crate) use build::{build_restoring, differs_on_record, is_wanted_in};
 pub use coordination::Coordination;
-pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
-pub use diff::{
-    changes_shared_list, comparable, complete_patch, depends_on_model, keep_items_of_others, kept_by_aws,
-    patch, shared_lists, take_spelling, updatable,
-};
-pub use early::{can_use_early, early_needs, is_usable_early, stabilize_later};
-pub use echoes::{drop_refused_echoes, has_refused_echoes};
+pub use deletes::{Retained, deletes, destroy};
+pub(crate) use deletes::{deletes_in, is_deleted, is_deleting, policy_of};
+pub(crate) use diff::{changes_shared_list, kept_by_aws, shared_lists, take_spelling};
+pub use diff::{comparable, complete_patch, depends_on_model, keep_items_of_others, patch, updatable};
+pub use early::can_use_early;
+pub(crate) use early::{early_needs, is_usable_early, stabilize_later};
+pub use echoes::drop_refused_echoes;
+pub(crate) use echoes::has_refused_echoes;
 use indexmap::IndexMap;
 pub use nested::new_stack_id;
-pub use order::{dependencies_first, typical_seconds, weights};
-pub use parts::deleted_with_parent;
-pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
-pub use planned_values::{PlannedResources, has_to_be_read};
-pub use recorded::{Recorded, RecordedSoFar, unread_attributes};
-pub use removed::{Exposure, fingerprints};
-pub use replacement::{
-    PropertyChange, RequiredChange, check_identity, fixed_identity, is_deleted_first, replacement_policy,
+pub(crate) use order::dependencies_first;
+pub use order::{typical_seconds, weights};
+pub(crate) use parts::deleted_with_parent;
+pub(crate) use permissions::{
+    changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions,
 };
-pub use rights::denying;
-pub use rotation::{changed_generator, refresh_secrets};
+pub(crate) use planned_values::{PlannedResources, has_to_be_read};
+pub use recorded::Recorded;
+pub(crate) use recorded::{RecordedSoFar, unread_attributes};
+pub use removed::Exposure;
+pub(crate) use removed::fingerprints;
+pub use replacement::{PropertyChange, RequiredChange, check_identity};
+pub(crate) use replacement::{fixed_identity, is_deleted_first, replacement_policy};
+pub(crate) use rights::denying;
+pub(crate) use rotation::{changed_generator, refresh_secrets};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use tags::{
-    changes_tags, is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags,
-};
-pub use validation::{check_service_only, check_types};
+pub(crate) use tags::changes_tags;
+pub use tags::{is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags};
+pub(crate) use validation::check_service_only;
+pub use validation::check_types;
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};

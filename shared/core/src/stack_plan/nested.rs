@@ -139,7 +139,7 @@ pub(super) fn before_delete(
                 whole(need, &mut list);
             }
             for path in logical_id.ancestors() {
-                list.push(path.to_owned());
+                list.push(path.clone());
                 let needs = record.resource(&path).map(|state| state.dependency_list()).unwrap_or_default();
                 for need in needs {
                     whole(need, &mut list);

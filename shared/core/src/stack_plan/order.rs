@@ -16,7 +16,7 @@ use crate::resource_types::facts;
 ///
 /// # Errors
 /// Returns `CircularDependency` with the circle.
-pub fn dependencies_first<Id: Clone + Eq + Hash + Borrow<str>>(
+pub(crate) fn dependencies_first<Id: Clone + Eq + Hash + Borrow<str>>(
     needs: &IndexMap<Id, Vec<Id>>,
 ) -> Result<Vec<Id>> {
     // For each position, these say how many needs are not sorted yet, and which positions need it.

@@ -79,7 +79,7 @@ fn echoes(text: &str, properties: &Value) -> bool {
 }
 
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
-pub fn has_generated_id(state: &ResourceState) -> bool {
+pub(crate) fn has_generated_id(state: &ResourceState) -> bool {
     let is_random =
         |schema: &TypeSchema| schema.provisionable() && is_generated(schema, state.id(), state.properties());
     state.generated_name().is_some_and(|name| state.id().contains(&name))
@@ -87,14 +87,14 @@ pub fn has_generated_id(state: &ResourceState) -> bool {
 }
 
 /// Whether a create gives resources of a type their [marks](stack_plan::mark).
-pub fn can_be_marked(schema: &TypeSchema) -> bool {
+pub(crate) fn can_be_marked(schema: &TypeSchema) -> bool {
     schema.tagging.as_ref().is_some_and(|tagging| {
         tagging.on_create && tagging.accepts_marks && tagging.property.segments().len() == 1
     })
 }
 
 /// Says whose a resource is, if its tags tell. Those of a resource that cdkd has not created may name an earlier owner.
-pub fn by_marks(
+pub(crate) fn by_marks(
     schema: &TypeSchema,
     state: &ResourceState,
     remnant: Option<Remnant>,
@@ -115,7 +115,7 @@ pub fn by_marks(
 }
 
 /// Returns the state of a resource whose delete has failed. The resource may be gone, or have lost some settings.
-pub fn after_failed_delete(state: &ResourceState, physical: &PhysicalResource) -> ResourceState {
+pub(crate) fn after_failed_delete(state: &ResourceState, physical: &PhysicalResource) -> ResourceState {
     let mut after = state.clone();
     after.set_doubtful(true);
     if physical.identity.is_attachment() {

@@ -17,7 +17,7 @@ fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
 }
 
 /// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
-pub fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
+pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
     let leaving = steps.filter(|step| step.removes()).filter_map(|step| Some((step, step.before.as_ref()?)));
     let (retained, deleted): (Vec<_>, Vec<_>) = leaving.partition(|(step, _)| step.retains());
     let whole_of = |state| deleted.iter().find(|(_, whole)| is_part_of(state, whole)).map(|(step, _)| *step);

@@ -11,7 +11,7 @@ use crate::name::ResourceType;
 use crate::resource_types::is_of_iam;
 
 /// Whether resources of this type give permissions.
-pub fn gives_permissions(type_name: &ResourceType) -> bool {
+pub(crate) fn gives_permissions(type_name: &ResourceType) -> bool {
     is_of_iam(type_name) || type_name.ends_with("Policy")
 }
 
@@ -19,7 +19,7 @@ pub fn gives_permissions(type_name: &ResourceType) -> bool {
 ///
 /// `needs` has the dependencies of each resource. `reads_from_run` says whether the stack reads from other stacks of the run.
 /// Any of its resources may then use a new role of theirs.
-pub fn with_new_permissions(
+pub(crate) fn with_new_permissions(
     applies: &[Step],
     needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     reads_from_run: bool,
@@ -28,13 +28,13 @@ pub fn with_new_permissions(
 }
 
 /// Whether a step may create or change a role or policy.
-pub fn changes_permissions(step: &Step) -> bool {
+pub(crate) fn changes_permissions(step: &Step) -> bool {
     step.operation != Operation::Note && gives_permissions(&step.type_name)
 }
 
 /// Returns the ids of all resources that depend on one which the plan creates. The arguments are those of
 /// [`with_new_permissions`].
-pub fn with_new_dependencies(
+pub(crate) fn with_new_dependencies(
     applies: &[Step],
     needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     reads_from_run: bool,

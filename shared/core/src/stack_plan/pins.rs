@@ -38,7 +38,7 @@ impl Pin {
 
 /// What decides about the pins of a stack.
 #[derive(Clone, Copy)]
-pub struct Pins<'p> {
+pub(crate) struct Pins<'p> {
     pub tree: &'p StackTree<'p>,
     /// The dependencies of all resources, as [`StackTree::dependencies`] returns them.
     pub needs: &'p IndexMap<ResourceAddress, Vec<ResourceAddress>>,
@@ -51,7 +51,7 @@ impl Pins<'_> {
         if has_hashed_id(address, state.type_name()) {
             return None;
         }
-        let capture = Capture::of(state, self.needs.get(address)?)?;
+        let capture = Capture::for_snapshot(state, self.needs.get(address)?)?;
         let (subject_id, subject) = capture.subject(self.record)?;
         if self.has_other_snapshot(address, state, subject_id, subject) {
             return Some(Pin::SeveralSnapshots);

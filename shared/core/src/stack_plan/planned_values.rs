@@ -29,7 +29,7 @@ pub(super) enum PlannedChange {
 }
 
 /// The resources as they will be after a run, as far as that is known.
-pub struct PlannedResources<'a> {
+pub(crate) struct PlannedResources<'a> {
     record: &'a Record,
     planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
     updates: RefCell<HashMap<ResourceAddress, Update>>,
@@ -65,8 +65,8 @@ impl<'a> PlannedResources<'a> {
     pub(super) fn note(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         self.creations
             .borrow_mut()
-            .extend(Creation::of(step, likelihood).map(|creation| (step.address.clone(), creation)));
-        let update = Update::of(step, likelihood);
+            .extend(Creation::from_step(step, likelihood).map(|creation| (step.address.clone(), creation)));
+        let update = Update::from_step(step, likelihood);
         let planned_change = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
             _ if step.may_replace || update.as_ref().is_some_and(|update| update.changes_arn) => {
@@ -96,7 +96,7 @@ impl<'a> PlannedResources<'a> {
     }
 
     /// Returns imports whose values count as those of resources do, if an earlier stack of the run may change them.
-    pub fn with_imports(&'a self, imports: &'a dyn Imports) -> impl Imports + 'a {
+    pub(crate) fn with_imports(&'a self, imports: &'a dyn Imports) -> impl Imports + 'a {
         PlannedImports { resources: self, imports }
     }
 
@@ -203,7 +203,7 @@ impl Imports for PlannedImports<'_> {
 }
 
 /// Whether a resource has to be read after an update, because its handler may return the old version.
-pub fn has_to_be_read(type_name: &ResourceType) -> bool {
+pub(crate) fn has_to_be_read(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     !facts.update_returns_version && !facts.versions.is_empty()
 }

@@ -42,7 +42,7 @@ enum ValueOrigin {
 
 /// Traces values in a stack tree whose resources exist.
 #[derive(Clone, Copy)]
-pub struct Tracer<'d> {
+pub(crate) struct Tracer<'d> {
     pub tree: &'d StackTree<'d>,
     pub record: &'d Record,
     pub imports: &'d Imported,

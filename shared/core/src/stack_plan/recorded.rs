@@ -34,7 +34,7 @@ impl Resources for Recorded<'_> {
 }
 
 /// The same, but an attribute that a resource lacks counts as unknown, because an update may bring it.
-pub struct RecordedSoFar<'r>(pub &'r Record);
+pub(crate) struct RecordedSoFar<'r>(pub &'r Record);
 
 impl Resources for RecordedSoFar<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
@@ -151,7 +151,7 @@ pub(super) fn can_be_read(state: &ResourceState, name: &str) -> bool {
 }
 
 /// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
-pub fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
+pub(crate) fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
     let unread = error.each().iter().filter(|error| error.code() == Code::UnresolvedReference);
     let unread = unread.filter_map(|error| {
         let detail = |name: &str| error.details().get(name)?.as_str();

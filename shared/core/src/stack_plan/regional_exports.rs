@@ -43,7 +43,7 @@ fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`.
-pub fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result<()> {
+pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result<()> {
     let mut exports = kept_exports(plan);
     exports.retain(|export| export.wanted != export.value || export.writer.needs.contains(&step.id));
     if exports.is_empty() || step.retains() {

@@ -21,7 +21,7 @@ pub struct Exposure {
 
 impl Exposure {
     /// `records` are those of a stack and of its nested stacks.
-    pub fn of<'r>(records: impl IntoIterator<Item = &'r Record>) -> Self {
+    pub fn from_records<'r>(records: impl IntoIterator<Item = &'r Record>) -> Self {
         let mut exposure = Self::default();
         for record in records {
             exposure.is_unknown |= origins::lacks_any(record);
@@ -49,7 +49,7 @@ impl Exposure {
     }
 
     /// Returns the fingerprints to keep on the record of the root. If they were not known, all of its resources count.
-    pub fn into_fingerprints(mut self, record: &Record) -> BTreeSet<String> {
+    pub(crate) fn into_fingerprints(mut self, record: &Record) -> BTreeSet<String> {
         if self.is_unknown {
             self.fingerprints.extend(fingerprints(record));
         }
@@ -58,7 +58,7 @@ impl Exposure {
 }
 
 /// Returns the fingerprints of all resources on record, also of those that are to be deleted.
-pub fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
+pub(crate) fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
     record.resource_states().chain(record.pending_resources()).map(|(_, state)| fingerprint(state))
 }
 

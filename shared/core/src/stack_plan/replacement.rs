@@ -73,7 +73,7 @@ impl PropertyChange<'_> {
     }
 
     /// Decides for a resource on record, whose state may show that an update is needed or impossible.
-    pub fn required_for(self, state: &ResourceState) -> RequiredChange {
+    pub(crate) fn required_for(self, state: &ResourceState) -> RequiredChange {
         let type_name = state.type_name();
         let properties = state.properties();
         // Cloud Control would update another resource of this name (requirement P23).
@@ -158,7 +158,7 @@ pub fn check_identity(
 /// Returns the properties with a fixed name or identifier that a replacement would share with the old
 /// resource, so that the two cannot exist at the same time (requirement P11). There are none if the new resource
 /// gets another name, or if the type deletes the old one first.
-pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     // A name is unique only within its parent.
     let scope = facts(&schema.type_name).name_scope.iter().map(|name| PropertyPath::new([*name]));
     // AWS refuses the create if such a property is no parent after all.
@@ -195,7 +195,7 @@ pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> V
 /// template. Without it, the one on record applies, or else CloudFormation's default.
 ///
 /// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
-pub fn replacement_policy(
+pub(crate) fn replacement_policy(
     given: Option<DeletionPolicy>,
     old: &ResourceState,
     new_type: &ResourceType,
@@ -209,7 +209,11 @@ pub fn replacement_policy(
 /// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
 /// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
 /// deleted, so AWS may refuse the new one.
-pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &ResourceState, new_type: &ResourceType) -> bool {
+pub(crate) fn is_deleted_first(
+    given: Option<DeletionPolicy>,
+    old: &ResourceState,
+    new_type: &ResourceType,
+) -> bool {
     old.type_name() == new_type
         && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(old.properties()))
         && is_deleting(replacement_policy(given, old, new_type), new_type)

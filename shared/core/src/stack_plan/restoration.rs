@@ -26,7 +26,7 @@ pub(super) const ROLLBACK: &str = "the rollback";
 pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 
 /// Returns what tells a resource from all others of its region, whatever is updated and wherever it moves.
-pub fn identity_of(state: &ResourceState) -> String {
+pub(crate) fn identity_of(state: &ResourceState) -> String {
     match state.origin() {
         Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
         _ => fingerprint(state),
@@ -34,7 +34,7 @@ pub fn identity_of(state: &ResourceState) -> String {
 }
 
 /// Returns those resources of a record that a template has. Nested stacks count only by the resources in them.
-pub fn resource_identities(
+pub(crate) fn resource_identities(
     record: &Record,
     is_wanted: impl Fn(&ResourceAddress) -> bool,
 ) -> ResourceIdentities {
@@ -43,7 +43,7 @@ pub fn resource_identities(
 }
 
 /// Returns the resources that a stack had when it published its revision, if its record tells.
-pub fn published_resources(record: &Record) -> Option<ResourceIdentities> {
+pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities> {
     let deploy = record.deploy().unwrap_or_default();
     if deploy.revision.is_none() || !deploy.resources.is_empty() {
         let listed = deploy.resources.into_iter();
@@ -269,7 +269,7 @@ pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
 }
 
 /// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
-pub fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
+pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
         "the earlier deploy had `{}`, but today's value of {} needs another {}",
         state.id(),

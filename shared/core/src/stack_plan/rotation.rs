@@ -12,7 +12,7 @@ use crate::value::Node;
 
 /// Adds to a patch the unchanged properties with references to secrets, which may have been rotated. CloudFormation resolves them
 /// whenever any property of the resource changes (AWS CloudFormation User Guide, "Get a secret or secret value from Secrets Manager").
-pub fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Value>) {
+pub(crate) fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Value>) {
     let Node::Map(properties) = desired else { return };
     let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
     let is_sent_apart = |name: &String| facts(&schema.type_name).not_sent_again.contains(&name.as_str());
@@ -33,7 +33,11 @@ pub fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Valu
 }
 
 /// Returns the property whose change makes AWS generate another value for a secret.
-pub fn changed_generator(type_name: &ResourceType, before: &Value, desired: &Value) -> Option<&'static str> {
+pub(crate) fn changed_generator(
+    type_name: &ResourceType,
+    before: &Value,
+    desired: &Value,
+) -> Option<&'static str> {
     let name = facts(type_name).generator?;
     (!schema::same(&before[name], desired.get(name)?)).then_some(name)
 }

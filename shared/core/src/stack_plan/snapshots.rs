@@ -26,7 +26,7 @@ const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
 const AS_IMPORTED: &str = "imported";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Freshness {
+pub(crate) enum Freshness {
     Current,
     /// This source may change, but only the deploy will tell.
     Doubtful(ResourceAddress),
@@ -36,20 +36,20 @@ pub enum Freshness {
 
 /// How the code of a function compares with what a version has captured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CodeChange {
+pub(crate) enum CodeChange {
     Same,
     Differs,
     Unknown,
 }
 
 /// Whether a type is that of snapshots, and cdkd can tell when their sources change.
-pub fn has_sources(type_name: &ResourceType) -> bool {
+pub(crate) fn has_sources(type_name: &ResourceType) -> bool {
     snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
 }
 
 /// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to show the
 /// current state of its sources, but the hash misses changes that come through references. Others may be [pinned](super::pins).
-pub fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
+pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
     let name = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
     let hash = &address[name.len()..];
     // Ten decimal digits are more likely to be a date.
@@ -64,23 +64,23 @@ pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     let is_outdated = |state: &ResourceState| {
         let Some(captured) = state.own().source_digest.get() else { return false };
         let needs = state.dependency_list();
-        let current = Capture::of(state, &needs).and_then(|capture| capture.digest(record));
+        let current = Capture::for_snapshot(state, &needs).and_then(|capture| capture.digest(record));
         current.is_some_and(|current| current != *captured)
     };
     record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
-pub fn knows_sources(state: &ResourceState) -> bool {
+pub(crate) fn knows_sources(state: &ResourceState) -> bool {
     !state.own().source_digest.is_absent() && state.own().code_digest.as_str() != Some(UNKNOWN)
 }
 
-pub fn has_leftovers(state: &ResourceState) -> bool {
+pub(crate) fn has_leftovers(state: &ResourceState) -> bool {
     state.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
 }
 
 /// A snapshot, with the resources on which its template makes it depend.
-pub struct Capture<'c> {
+pub(crate) struct Capture<'c> {
     facts: &'static Snapshot,
     properties: Value,
     needs: &'c [ResourceAddress],
@@ -88,7 +88,7 @@ pub struct Capture<'c> {
 
 impl<'c> Capture<'c> {
     /// Returns `None` for a resource state whose sources are not known.
-    pub fn of(state: &ResourceState, needs: &'c [ResourceAddress]) -> Option<Self> {
+    pub fn for_snapshot(state: &ResourceState, needs: &'c [ResourceAddress]) -> Option<Self> {
         let facts = snapshot(state.type_name()).filter(|facts| !facts.sources.is_empty())?;
         Some(Self { facts, properties: state.properties().clone(), needs })
     }
@@ -147,7 +147,7 @@ impl<'c> Capture<'c> {
     fn shown_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
         state.own().source_digest.get().cloned().or_else(|| {
             let needs = [self.needs, &state.dependency_list()].concat();
-            Capture::of(state, &needs)?.digest(record)
+            Capture::for_snapshot(state, &needs)?.digest(record)
         })
     }
 
@@ -162,7 +162,7 @@ impl<'c> Capture<'c> {
     }
 
     /// Compares the code that the snapshot of a resource state has captured with that of its subject after some steps.
-    pub fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
+    pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
         let Some(planned) = self.code_digest(record, steps) else { return CodeChange::Same };
         let completed = self.completed(state, record);
         match completed.as_ref().unwrap_or(state).own().code_digest.as_str() {
@@ -239,7 +239,12 @@ impl<'c> Capture<'c> {
 
     /// Says whether the snapshot of a resource state shows its sources after some steps. `record` is the one from which
     /// these were planned. Returns `None` if it has no source.
-    pub fn freshness(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> Option<Freshness> {
+    pub(crate) fn freshness(
+        &self,
+        state: &ResourceState,
+        record: &Record,
+        steps: &[Step],
+    ) -> Option<Freshness> {
         let sources = self.sources(record);
         let (first, _) = sources.first()?;
         let is_source = |step: &&Step| {

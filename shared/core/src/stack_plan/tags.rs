@@ -84,7 +84,7 @@ fn entries(tags: &Value) -> Vec<(&str, &Value)> {
 }
 
 /// Whether a patch sets or removes the tags.
-pub fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
+pub(crate) fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
     let Some(tagging) = &schema.tagging else { return false };
     patch.iter().filter_map(patched).any(|name| name == tagging.property.top())
 }

@@ -52,7 +52,7 @@ impl Route {
 }
 
 /// Whether a temporary stack may get resources of a type. The properties of a secret may have its value.
-pub fn may_be_imported(type_name: &ResourceType) -> bool {
+pub(crate) fn may_be_imported(type_name: &ResourceType) -> bool {
     facts(type_name).generator.is_none()
 }
 
@@ -66,7 +66,7 @@ fn fixed_paths(schema: &TypeSchema) -> impl Iterator<Item = &PropertyPath> {
 }
 
 /// Returns the properties that only CloudFormation can remove.
-pub fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+pub(crate) fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     if !may_be_imported(&schema.type_name) {
         return Vec::new();
     }
@@ -78,7 +78,7 @@ pub fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Value) ->
 }
 
 /// Returns the removed properties that keep their values on any route.
-pub fn irremovable(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+pub(crate) fn irremovable(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     let removed = removed_by_stack(schema, before, desired);
     let mut kept = kept_by_aws(schema, before, desired);
     kept.retain(|name| !removed.contains(name));
@@ -99,7 +99,7 @@ const OTHER_CAUSES: &[&str] = &[
 ];
 
 /// Whether a temporary stack gets the update of a call that has failed.
-pub fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
+pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
     intent.has_fallback
         && is_refusal_of_model(code, message)
         && (!is_known_to_work(&intent.type_name) || blames_model(message, listed(&intent.body)))
@@ -118,7 +118,7 @@ pub fn blames_model(message: &str, patch: &[Value]) -> bool {
 /// Whether the reason for a failed patch may be the model to which Cloud Control has applied it.
 fn is_refusal_of_model(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
-    let is_refusal = match Fault::of_code(code) {
+    let is_refusal = match Fault::from_code(code) {
         Fault::Invalid => true,
         // If the handler says this, CloudFormation would need a new resource too.
         Fault::NotUpdatable => message.contains("invalid patch"),
@@ -130,7 +130,7 @@ fn is_refusal_of_model(code: &str, message: &str) -> bool {
 
 /// Whether a template can have these properties in their stored form. CloudFormation resolves the dynamic references of its own
 /// account and region, and also texts that only look like one. It would send a mask as it is.
-pub fn fits_template(properties: &Node) -> bool {
+pub(crate) fn fits_template(properties: &Node) -> bool {
     let secrets = properties.secrets();
     let stored = properties.preview().to_string();
 
@@ -144,7 +144,7 @@ pub fn fits_template(properties: &Node) -> bool {
 /// in a required property.
 ///
 /// Returns `None` if no difference can be shown, or if one could make CloudFormation ask for a new resource.
-pub fn deviating_properties(
+pub(crate) fn deviating_properties(
     schema: &TypeSchema,
     state: &ResourceState,
     desired: &Value,

@@ -110,7 +110,7 @@ pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
 
 /// Refuses properties that cdkd cannot set, because Cloud Control does not support the type, and the code for
 /// its service does not know them. That code gets no secrets. If the resource `remains`, CloudFormation sets its properties.
-pub fn check_service_only(type_name: &ResourceType, desired: &Node, remains: bool) -> Result<()> {
+pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, remains: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
     let is_made_by_cloudformation =
         is_made_by_cloudformation(type_name) || remains && services::is_only_way(type_name);

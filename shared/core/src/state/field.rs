@@ -89,7 +89,7 @@ impl<T> List<T> {
     }
 
     /// Sets the list, or removes the field if it is empty.
-    pub fn set_items(&mut self, items: impl IntoIterator<Item = T>) {
+    pub(crate) fn set_items(&mut self, items: impl IntoIterator<Item = T>) {
         let items: Vec<_> = items.into_iter().map(Field::Known).collect();
         self.set((!items.is_empty()).then_some(items));
     }

@@ -17,10 +17,10 @@ use crate::text::format_time;
 use crate::timestamp::Timestamp;
 
 /// How long a lock holds without renewal. The command line tool has the same value.
-pub const HOLDS_FOR: Duration = Duration::from_mins(30);
+pub(crate) const HOLDS_FOR: Duration = Duration::from_mins(30);
 
 /// How long a foreign lock still holds after its expiry, in milliseconds, because clocks differ (requirement L9).
-pub const SKEW: Duration = Duration::from_mins(1);
+pub(crate) const SKEW: Duration = Duration::from_mins(1);
 
 /// Whether an execution of Step Functions is still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,7 +144,7 @@ impl Lock {
     }
 
     /// Whether a third of the lock's time has passed. Then the next step renews it.
-    pub fn wants_renewal(&self, now: Timestamp) -> bool {
+    pub(crate) fn wants_renewal(&self, now: Timestamp) -> bool {
         self.expires_at().since(now) < HOLDS_FOR * 2 / 3
     }
 
@@ -372,7 +372,7 @@ mod tests {
     fn a_lock_has_the_tools_form_and_ours() {
         let lock = Lock::new(&holder("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"), NOW);
         let expected = serde_json::json!({
-            "formatVersion": 1, "owner": "cdkd@e1", "timestamp": NOW, "expiresAt": NOW + Duration::from_secs(1800), "operation": "deploy",
+            "formatVersion": 1, "owner": "cdkd@e1", "timestamp": NOW, "expiresAt": NOW + Duration::from_mins(30), "operation": "deploy",
             "execution": "arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "nonce": "n",
         });
         assert_eq!(lock.to_bytes(), expected.to_string().as_bytes());

@@ -27,7 +27,8 @@ pub use moves::{Arrival, ResourceLocation};
 pub use origin::Origin;
 pub use policy::DeletionPolicy;
 pub use provenance::{Provenance, Provenances};
-pub use record::{AppMembership, Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
+pub(crate) use record::CURRENT_VERSION;
+pub use record::{AppMembership, Attempt, Deploy, PendingDelete, Record};
 pub use references::{
     CfnImport, CfnOutputRead, Dependency, Entry, Import, OutputRead, ProxySettings, ReadValues,
     RetiredExports,

@@ -23,7 +23,7 @@ use crate::timestamp::Timestamp;
 use crate::value::same;
 
 /// The version of the records that cdkd writes.
-pub const CURRENT_VERSION: u64 = 9;
+pub(crate) const CURRENT_VERSION: u64 = 9;
 
 /// The newest version of the command line tool in which resource states, outputs, exports and imports are
 /// known to mean what they mean in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.

@@ -113,7 +113,7 @@ pub fn unfinished(stack_id: &str) -> ResourceState {
 }
 
 /// Returns the resources that went on record before their create has ended (requirement P30).
-pub fn unfinished_resources(record: &Record) -> Vec<ResourceAddress> {
+pub(crate) fn unfinished_resources(record: &Record) -> Vec<ResourceAddress> {
     record
         .resource_states()
         .filter(|(_, state)| state.is_unfinished() && state.type_name() != NESTED)
@@ -145,7 +145,10 @@ pub fn missing<'n>(
 
 /// Returns the nested stacks that a run has begun and that contain nothing, the innermost first. Their resource states can be
 /// removed. `is_busy` says whether a stack has to stay all the same, for example because a call in it may be under way.
-pub fn empty_unfinished(record: &Record, is_busy: impl Fn(&ResourceAddress) -> bool) -> Vec<ResourceAddress> {
+pub(crate) fn empty_unfinished(
+    record: &Record,
+    is_busy: impl Fn(&ResourceAddress) -> bool,
+) -> Vec<ResourceAddress> {
     empty_stacks(record, |stack| {
         record.view(stack).is_some_and(ResourceState::is_unfinished) && !is_busy(stack)
     })
@@ -170,7 +173,7 @@ pub fn empty_stacks(record: &Record, may_go: impl Fn(&ResourceAddress) -> bool) 
 }
 
 /// Creates the record of the nested stack at a path. `stack_id` is its physical id.
-pub fn new_record(root: &RecordKey, path: &StackPath, stack_id: &str) -> Record {
+pub(crate) fn new_record(root: &RecordKey, path: &StackPath, stack_id: &str) -> Record {
     let (parent, logical_id) = path.address().parts();
     let parent = parent.record_key(root);
 

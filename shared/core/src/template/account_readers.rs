@@ -26,7 +26,7 @@ pub fn has_reader_role(template: &Template) -> bool {
 ///
 /// The principals become conditions, because IAM refuses a principal that does not exist, and these accounts may have no
 /// `cdk bootstrap` (IAM User Guide, "AWS JSON policy elements: Principal").
-pub fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
     memchr::memmem::find(template, READER_ROLE.as_bytes())?;
     let mut template: Value = serde_json::from_slice(template).ok()?;
     let resources = template.get_mut("Resources")?.as_object_mut().into_iter().flat_map(Map::values_mut);

@@ -56,7 +56,7 @@ impl<'t> Analyzer<'t> {
     }
 
     /// Visits a branch that is evaluated only if `taken` is true.
-    pub fn visit_branch(&mut self, taken: bool, visit: impl FnOnce(&mut Self)) {
+    pub(crate) fn visit_branch(&mut self, taken: bool, visit: impl FnOnce(&mut Self)) {
         let before = self.taken;
         self.taken = before && taken;
         visit(self);
@@ -64,13 +64,13 @@ impl<'t> Analyzer<'t> {
     }
 
     /// Visits expressions in another context.
-    pub fn visit_in_context(&mut self, context: Context, visit: impl FnOnce(&mut Self)) {
+    pub(crate) fn visit_in_context(&mut self, context: Context, visit: impl FnOnce(&mut Self)) {
         let before = std::mem::replace(&mut self.context, context);
         visit(self);
         self.context = before;
     }
 
-    pub fn visit_expression(&mut self, expression: &'t Value, at: &Path<'_>) {
+    pub(crate) fn visit_expression(&mut self, expression: &'t Value, at: &Path<'_>) {
         match expression {
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
             Value::String(text) => self.visit_string(text, at),
@@ -91,7 +91,7 @@ impl<'t> Analyzer<'t> {
         }
     }
 
-    pub fn visit_list(&mut self, items: &'t [Value], at: &Path<'_>) {
+    pub(crate) fn visit_list(&mut self, items: &'t [Value], at: &Path<'_>) {
         for (index, item) in items.iter().enumerate() {
             self.visit_expression(item, &at.index(index));
         }
@@ -115,7 +115,7 @@ impl<'t> Analyzer<'t> {
     }
 
     /// Visits a condition, which must be a call of a condition function.
-    pub fn visit_condition(&mut self, expression: &'t Value, at: &Path<'_>) {
+    pub(crate) fn visit_condition(&mut self, expression: &'t Value, at: &Path<'_>) {
         match intrinsic::condition_call(expression) {
             Some((function, argument)) => (function.analyze)(argument, self, &at.key(function.name)),
             None => self.errors.push(intrinsic::not_a_condition(expression, at)),
@@ -124,7 +124,7 @@ impl<'t> Analyzer<'t> {
 
     /// Checks the form of dynamic references in a string, and refuses them in contexts whose values are not
     /// sent to AWS.
-    pub fn visit_string(&mut self, text: &str, at: &Path<'_>) {
+    pub(crate) fn visit_string(&mut self, text: &str, at: &Path<'_>) {
         let Some(service) = dynamic_reference::begins(text) else { return };
         if matches!(self.context, Context::Value | Context::ExportName) {
             self.errors.extend(reference::check(text).err().map(|error| error.place(&at.place())));
@@ -141,14 +141,14 @@ impl<'t> Analyzer<'t> {
     }
 
     /// Checks the name of a condition in an `Fn::If` or a `Condition`.
-    pub fn visit_condition_name(&mut self, name: &str, at: &Path<'_>) {
+    pub(crate) fn visit_condition_name(&mut self, name: &str, at: &Path<'_>) {
         if !self.template.conditions.contains_key(name) {
             self.errors.push(unknown_condition(self.template, name, at));
         }
     }
 
     /// Checks the argument of a `Ref`. `fragment` is the text of the template that contains the name.
-    pub fn visit_ref(&mut self, name: &'t str, fragment: &str, at: &Path<'_>) {
+    pub(crate) fn visit_ref(&mut self, name: &'t str, fragment: &str, at: &Path<'_>) {
         if self.template.parameters.contains_key(name) {
             if self.context == Context::LiteralReadArgument {
                 let message = format!("a literal value is required here, not parameter `{name}`");
@@ -166,7 +166,7 @@ impl<'t> Analyzer<'t> {
 
     /// Collects a call that reads from another stack. If the context does not allow it, this reports an error
     /// and returns false.
-    pub fn visit_cross_stack_call(
+    pub(crate) fn visit_cross_stack_call(
         &mut self,
         function: &'static Function,
         argument: &'t Value,
@@ -190,7 +190,7 @@ impl<'t> Analyzer<'t> {
     }
 
     /// Collects a resource whose id or attribute is used, or reports why it cannot be used here.
-    pub fn visit_resource(&mut self, logical_id: &'t str, fragment: &str, at: &Path<'_>) {
+    pub(crate) fn visit_resource(&mut self, logical_id: &'t str, fragment: &str, at: &Path<'_>) {
         let error = match self.template.resources.get_key_value(logical_id) {
             None => unknown_name(self.template, logical_id, at),
             Some(_) if self.context == Context::ExportName => Error::new(
@@ -224,7 +224,7 @@ impl<'t> Analyzer<'t> {
     }
 
     /// Returns whether a condition is true, or `None` if it is not decided.
-    pub fn condition_value(&self, name: &str) -> Option<bool> {
+    pub(crate) fn condition_value(&self, name: &str) -> Option<bool> {
         self.conditions.get(name).copied()
     }
 

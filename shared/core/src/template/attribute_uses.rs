@@ -9,7 +9,7 @@ use crate::address::ResourceAddress;
 use crate::secrets::dynamic_reference::{HEAD, TAIL};
 
 #[derive(Default)]
-pub struct AttributeUses {
+pub(crate) struct AttributeUses {
     /// The delimiters at which it may be split.
     pub delimiters: BTreeSet<String>,
     /// Whether it is a part of a dynamic reference, and so of the name of a secret or a parameter.

@@ -17,26 +17,27 @@ use super::Resource;
 use crate::name::{LogicalId, ResourceType};
 use crate::resource_types::{self, facts};
 
-pub use crate::resource_types::{APPLICATION, WAIT_CONDITION};
+pub use crate::resource_types::APPLICATION;
+pub(crate) use crate::resource_types::WAIT_CONDITION;
 
 /// The attributes that stand among the properties.
-pub const ATTRIBUTES: [&str; 4] = ["CreationPolicy", "Metadata", TRANSFORM, "UpdatePolicy"];
+pub(crate) const ATTRIBUTES: [&str; 4] = ["CreationPolicy", "Metadata", TRANSFORM, "UpdatePolicy"];
 
 /// The section of a template that declares its macros. Among the properties of a resource, it names the macro that the resource needs.
 pub const TRANSFORM: &str = "Transform";
 
 /// The field in the section `Metadata` of a template that says that CloudFormation has deployed it. The record then gets what
 /// CloudFormation has made of these attributes, and the next deploy carries them out.
-pub const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
+pub(crate) const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
 
 /// The property with the name of the stack, if instances have to know it.
-pub const STACK_NAME: &str = "StackName";
+pub(crate) const STACK_NAME: &str = "StackName";
 
 /// How the names of single-resource stacks begin. The role of the function may only change stacks with such names.
-pub const STACK_PREFIX: &str = "cdkd-resource-";
+pub(crate) const STACK_PREFIX: &str = "cdkd-resource-";
 
 /// Whether resources of a type can have such attributes.
-pub fn may_have_attributes(type_name: &ResourceType) -> bool {
+pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     facts.acts_on_any_policy
         || facts.may_wait_for_signals
@@ -50,12 +51,12 @@ fn macros() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Whether only a macro can carry out a property.
-pub fn is_for_macro(property: &str) -> bool {
+pub(crate) fn is_for_macro(property: &str) -> bool {
     macros().any(|(known, _)| known == property)
 }
 
 /// Whether a single-resource stack can have a macro.
-pub fn is_supported_macro(name: &str) -> bool {
+pub(crate) fn is_supported_macro(name: &str) -> bool {
     macros().any(|(_, prefix)| name.starts_with(prefix))
 }
 

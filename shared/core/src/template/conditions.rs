@@ -43,7 +43,7 @@ pub fn conditions(
 }
 
 /// Decides the conditions that depend only on known values, and leaves out the others.
-pub fn known_conditions(
+pub(crate) fn known_conditions(
     template: &Template,
     bound: &BoundParameters,
     pseudo: &PseudoParameters,
@@ -71,7 +71,7 @@ pub(super) struct ConditionEvaluator<'a> {
 
 impl<'a> ConditionEvaluator<'a> {
     /// Evaluates the condition that the template declares under a name.
-    pub fn evaluate_named(&mut self, name: &str, at: &Path<'_>) -> Result<bool> {
+    pub(crate) fn evaluate_named(&mut self, name: &str, at: &Path<'_>) -> Result<bool> {
         if let Some(value) = self.decided.get(name) {
             return Ok(*value);
         }

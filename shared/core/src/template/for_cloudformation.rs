@@ -72,7 +72,7 @@ pub struct StackProtection {
 
 impl StackProtection {
     /// Returns what the stack had before the adoption that has given it this template.
-    pub fn of_template(template: &Value) -> Self {
+    pub fn from_template(template: &Value) -> Self {
         Self::deserialize(&template["Metadata"][PROTECTION]).unwrap_or_default()
     }
 
@@ -193,7 +193,7 @@ mod tests {
         let probe = probes::Probe { logical_id: "C".into(), attribute: "Url".into(), is_list: false };
         let changed = probes::with(&changed, &[probe], "name");
         assert_eq!((is_being_adopted(&template), is_being_adopted(&changed)), (false, true));
-        assert_eq!(StackProtection::of_template(&changed), protection);
+        assert_eq!(StackProtection::from_template(&changed), protection);
         assert_eq!(original(&changed), template);
     }
 }

@@ -77,7 +77,7 @@ impl<'t> Graph<'t> {
     }
 
     /// Returns an error that names a circular dependency, if there is one.
-    pub fn circle_error(&self, template: &'t Template) -> Option<Error> {
+    pub(crate) fn circle_error(&self, template: &'t Template) -> Option<Error> {
         let circle: Vec<&str> =
             find_circle(template, &self.edges)?.into_iter().map(LogicalId::as_str).collect();
         let place = TemplateLocation::stack(template.stack.as_str());

@@ -52,7 +52,7 @@ pub fn outputs(scope: &Scope<'_>) -> Result<IndexMap<String, OutputValue>> {
 }
 
 /// Returns the logical ids of the resources to which the exported outputs refer.
-pub fn exported_resources<'t>(
+pub(crate) fn exported_resources<'t>(
     template: &'t Template,
     conditions: &'t IndexMap<String, bool>,
 ) -> BTreeSet<&'t LogicalId> {

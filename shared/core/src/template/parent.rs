@@ -40,7 +40,7 @@ impl<'a> Parent<'a> {
     }
 
     /// Returns the logical ids of the nested stacks whose conditions are true.
-    pub fn nested_stacks(&self) -> Vec<LogicalId> {
+    pub(crate) fn nested_stacks(&self) -> Vec<LogicalId> {
         let resources = self.template.active_resources(&self.conditions);
         let nested = resources.filter(|(_, resource)| resource.type_name == NESTED);
         nested.map(|(logical_id, _)| logical_id.to_owned()).collect()
@@ -61,7 +61,7 @@ impl<'a> Parent<'a> {
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
-    pub fn reads_of_url(&self, logical_id: &LogicalId) -> Result<Reads> {
+    pub(crate) fn reads_of_url(&self, logical_id: &LogicalId) -> Result<Reads> {
         let Some(resource) = self.template.resources.get(logical_id) else { return Ok(Reads::default()) };
         let only_url =
             Resource { properties: json!({ URL: resource.properties[URL] }), ..Resource::default() };

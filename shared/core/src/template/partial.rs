@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::bind::choose_value;
-pub use super::conditions::known_conditions;
+pub(crate) use super::conditions::known_conditions;
 use super::loops::{any_map, has_loop};
 use super::{BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, intrinsic};
 use crate::error::TemplateLocation;
@@ -14,7 +14,7 @@ pub fn unknown() -> Node {
 }
 
 /// Binds the parameters that have a value. The others evaluate to unknown values.
-pub fn known_parameters(template: &Template, sources: &ParameterSources) -> BoundParameters {
+pub(crate) fn known_parameters(template: &Template, sources: &ParameterSources) -> BoundParameters {
     let declared = template.parameters.iter().filter(|(_, parameter)| !parameter.is_fetched());
     let values = declared.filter_map(|(name, parameter)| {
         let (_, value) = choose_value(name, parameter, sources).ok()?;
@@ -26,7 +26,7 @@ pub fn known_parameters(template: &Template, sources: &ParameterSources) -> Boun
 /// Returns a document with its loops expanded, also if its macros have not run yet. `bind` gives the parameters their values.
 ///
 /// Returns `None` if the document has no loop, or one that cannot be expanded with these values.
-pub fn without_loops(
+pub(crate) fn without_loops(
     document: &Map<String, Value>,
     pseudo: &PseudoParameters,
     bind: impl FnOnce(&Template) -> BoundParameters,

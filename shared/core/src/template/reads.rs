@@ -82,7 +82,7 @@ pub trait Imports {
 }
 
 /// Refuses every read. It is used for expressions that may not depend on other stacks.
-pub struct NoImports;
+pub(crate) struct NoImports;
 
 impl Imports for NoImports {
     fn import(&self, export: &ExportName) -> Result<Node> {

@@ -22,7 +22,7 @@ pub(super) struct TextBuilder {
 
 impl TextBuilder {
     /// Appends text that is written in the template.
-    pub fn push_template_text(&mut self, text: &str) {
+    pub(crate) fn push_template_text(&mut self, text: &str) {
         let start = self.plain.len();
         self.plain.push_str(text);
         match self.from_template.last_mut() {
@@ -32,7 +32,7 @@ impl TextBuilder {
     }
 
     /// Appends a value from anywhere else, such as an attribute of a resource.
-    pub fn push_value(&mut self, text: &Text) {
+    pub(crate) fn push_value(&mut self, text: &Text) {
         for piece in text.pieces() {
             match piece {
                 Piece::Plain(plain) => self.plain.push_str(plain),

@@ -41,7 +41,9 @@ pub struct NestedStack {
 
 /// Arranges the templates of nested stacks as a tree. Each template comes with its path, and parents come
 /// before their children.
-pub fn nest(templates: impl IntoIterator<Item = (StackPath, Template)>) -> IndexMap<LogicalId, NestedStack> {
+pub(crate) fn nest(
+    templates: impl IntoIterator<Item = (StackPath, Template)>,
+) -> IndexMap<LogicalId, NestedStack> {
     let mut roots: IndexMap<LogicalId, NestedStack> = IndexMap::new();
     for (path, template) in templates {
         let (parent, logical_id) = path.address().parts();

@@ -33,7 +33,8 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
         match step {
             "write" => records::put(&invocation, 0..count, "first", refer).await?,
             "change" => {
-                records::put(&invocation, 0..CHANGED, &settings::now().as_millis().to_string(), refer).await?
+                records::put(&invocation, 0..CHANGED, &settings::now().as_millis().to_string(), refer)
+                    .await?;
             }
             "forget" => forget(&invocation).await?,
             "bare" => read_and_parse(&invocation).await?,

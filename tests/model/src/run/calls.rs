@@ -86,7 +86,7 @@ impl Run {
         let unwanted =
             |(id, state): &(&ResourceAddress, &ResourceState)| !wanted(id) && state.resource_type() != NESTED;
         let state = record.resource_states().find(unwanted).map(|(id, state)| (id.to_owned(), state));
-        let state = state.map(|(id, state)| gone(&id, state, Change::Remove { address: id.clone().into() }));
+        let state = state.map(|(id, state)| gone(&id, state, Change::Remove { address: id.clone() }));
         let (logical_id, identifier, then) = waiting.or(state)?;
         let mut request = Self::call(&logical_id.as_str().into(), Operation::Delete, Value::Null, vec![then]);
         request.identifier = Some(identifier.into());

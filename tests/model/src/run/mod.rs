@@ -263,7 +263,7 @@ impl Run {
             held: Vec::new(),
             planned: None,
             clean_up: CleanUpState::Due,
-            keep: Keep::Truth,
+            keep: Keep::JournalWithoutClaims,
         };
         let parts: Vec<Part> = jobs.map(part).collect();
         let mut later: Vec<(usize, Group)> = (1..parts.len()).map(|at| (at, Group::Begin)).collect();
@@ -368,7 +368,7 @@ impl Run {
                 let of_deploy = group == Group::CleanUp && self.part().job != Job::Destroy;
                 let left = if of_deploy { clean_up::after_failure(error).ok() } else { None };
                 self.part_mut().keep =
-                    Keep::Attempt(left.unwrap_or_else(|| UnfinishedState::of_error(error)));
+                    Keep::Attempt(left.unwrap_or_else(|| UnfinishedState::from_error(error)));
                 self.later.retain(|(other, _)| *other != at);
                 self.hold_back();
                 if self.holds(at, world) {

@@ -279,7 +279,7 @@ impl Run {
                 value,
                 text: None,
                 provenance,
-                patch: false,
+                needs_index_patch: false,
                 may_be_stabilizing: false,
             };
             imported.exports.insert((*name).into(), found);
@@ -318,7 +318,7 @@ impl Run {
             stack_plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
         retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
-        Exposure::of(records.own().map(|(_, record)| record)).mark(&mut deletes);
+        Exposure::from_records(records.own().map(|(_, record)| record)).mark(&mut deletes);
         let doomed = RemovedResources::of(&deletes, &records.record);
         let mut listing = OutputEntries::default();
         if let Some(name) = template.export {
@@ -426,7 +426,7 @@ impl Run {
         let deploy = |stack_id: &str| Deploy { stack_id: stack_id.into(), ..Deploy::default() };
         let root = StackEvaluation { deploy: deploy("id"), ..StackEvaluation::default() };
         let mut stacks = BTreeMap::from([(StackPath::ROOT, root)]);
-        let own = stacks.entry(template.path().to_owned()).or_default();
+        let own = stacks.entry(template.path().clone()).or_default();
         own.published = published;
         own.reads = planned.parts.get(&template.path()).map(|part| part.reads.clone()).unwrap_or_default();
         if template.nested {
@@ -467,7 +467,7 @@ impl Run {
     pub(super) fn close_unfinished(&mut self) {
         let left = match self.part().keep {
             Keep::Journal => return,
-            Keep::Truth => None,
+            Keep::JournalWithoutClaims => None,
             Keep::Attempt(left) => Some(left),
         };
         let begun = self.part().begun.clone();

@@ -60,7 +60,7 @@ impl CloudFormation {
             return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
         };
         let on_record = record.resource_states().map(|(_, state)| state);
-        let remains = Remains::of_adoption(stack.stack_name().unwrap_or_default(), &template, on_record)?;
+        let remains = Remains::after_adoption(stack.stack_name().unwrap_or_default(), &template, on_record)?;
         if stack.enable_termination_protection().unwrap_or_default() {
             let off = client.update_termination_protection().stack_name(stack_id);
             let off = off.enable_termination_protection(false).send().await;
@@ -98,7 +98,7 @@ impl CloudFormation {
                 return Err(Error::new(Code::CannotAdopt, message).hint(hint));
             }
             // The template has the exact values, also those outside ASCII.
-            for (name, literal) in Proxy::of_template(&template).outputs {
+            for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }
             return self

@@ -266,7 +266,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
         let listed = resources(&client, &stack_id, &template).await?;
         let policy = stack_policy::of_owner(&policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
-            || StackProtection::of_template(&template).termination_protection;
+            || StackProtection::from_template(&template).termination_protection;
         let fetched = fetched(&stack, &template);
         let fetched = fetched
             .filter_map(|(parameter, value)| Some((parameter.parameter_value.clone()?, value)))

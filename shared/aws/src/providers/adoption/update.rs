@@ -114,7 +114,7 @@ impl Update<'_> {
     }
 
     /// Fails as [`Self::begin`] would for the stack itself, but changes nothing.
-    pub async fn check_as_root(&self) -> Result<()> {
+    pub(crate) async fn check_as_root(&self) -> Result<()> {
         let template = retained(&self.restored_template().await?);
         match self.preview(&template).await? {
             Preview::Changes(_) => self.accept(self.preview(&self.pinned(&template)).await?).await,
@@ -123,7 +123,7 @@ impl Update<'_> {
     }
 
     /// An update of a parent updates its nested stacks, with the templates that they had before an adoption.
-    pub async fn check_as_nested(&self) -> Result<()> {
+    pub(crate) async fn check_as_nested(&self) -> Result<()> {
         let template = retained(&pins::unpinned(&self.restored_template().await?));
         self.accept(self.preview(&template).await?).await
     }

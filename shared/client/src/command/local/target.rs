@@ -185,7 +185,7 @@ impl<'t> Target<'t> {
 
     /// Returns the name of the deployed function, or else that in the template, or else its logical id.
     pub fn function_name(&self) -> String {
-        let deployed = self.state().map(|state| state.physical_id().to_owned());
+        let deployed = self.state().map(|state| state.id().to_string());
         let name = deployed.or_else(|| Function::declared_name(&self.values().properties));
         name.unwrap_or_else(|| self.resource.id.logical_id().to_string())
     }

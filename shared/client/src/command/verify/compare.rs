@@ -54,7 +54,7 @@ pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<
 /// Returns the names in the physical id and the attributes of a resource, each with the text that replaces it.
 fn names(logical_id: &str, row: &ResourceState) -> Vec<(String, String)> {
     let attributes = row.attributes();
-    let texts = attributes.values().filter_map(Value::as_str).chain([row.physical_id()]);
+    let texts = attributes.values().filter_map(Value::as_str).chain([row.id().as_str()]);
     let last = texts.filter_map(|text| text.rsplit(['/', ':']).next()).filter(|name| name.len() > 8);
     last.map(|name| (name.to_owned(), format!("<{logical_id}>"))).collect()
 }

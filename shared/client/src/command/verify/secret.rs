@@ -22,7 +22,7 @@ pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()
         let mut resources = record.resource_states();
         let found = resources.find(|(logical_id, _)| is_of_construct(logical_id, construct));
         let missing = || unexpected(format!("`{stack}` has no resource `{construct}`"));
-        found.map(|(_, state)| state.physical_id()).ok_or_else(missing)
+        found.map(|(_, state)| state.id().as_str()).ok_or_else(missing)
     };
     let reference = Secret::own(format!("{{{{resolve:secretsmanager:{}}}}}", physical_id("Password")?));
     let plaintext = client.read_secret(&reference, &client.region).await?;

@@ -66,7 +66,7 @@ pub(super) struct ConstantEvaluator<'f> {
 
 impl<'f> ConstantEvaluator<'f> {
     /// Whether an expression is a sequence of texts and other expressions in a fixed order.
-    pub fn is_sequence(self, value: &Value) -> bool {
+    pub(crate) fn is_sequence(self, value: &Value) -> bool {
         match value.as_object().and_then(function_call) {
             Some(("Fn::Join", argument)) => join_arguments(argument)
                 .is_some_and(|(delimiter, items)| !has_optional_items(delimiter, items)),
@@ -76,7 +76,7 @@ impl<'f> ConstantEvaluator<'f> {
     }
 
     /// Calls `visit` with each fragment of an expression, in order.
-    pub fn for_each_fragment(self, value: &Value, visit: &mut dyn FnMut(Fragment<'_>)) {
+    pub(crate) fn for_each_fragment(self, value: &Value, visit: &mut dyn FnMut(Fragment<'_>)) {
         let function = value.as_object().and_then(function_call);
         if let Some(("Ref", Value::String(name))) = function
             && let Some(fragment) = self.fragment_of_parameter(name)

@@ -20,7 +20,7 @@ use crate::state::{Record, Remnant, ResourceState};
 use crate::template::DeletionPolicy;
 
 impl Rollback<'_> {
-    /// Deletes or retains what the run has created, but for what a resource may use that could not be restored.
+    /// Deletes or retains what the run has created. If a resource could not be restored, all that it may use stays.
     pub(super) async fn delete_created(&self) -> Result<End> {
         let mut deletes = self.deletes()?;
         if self.scope == UndoScope::WithoutDeletes
@@ -30,9 +30,10 @@ impl Rollback<'_> {
                 "its new resources stay, because a later stack that is not rolled back entirely may use them";
             let error =
                 Error::new(Code::StackHasActiveImportsError, message).hint("deploy the app that you want");
-            return Err(self.with_state_of_restore(error));
+            return Err(self.add_that_restore_succeeded(error));
         }
 
+        // A resource that could not be restored still has its new properties, which may name new resources.
         let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
         let needs = |address: &ResourceAddress| {
             self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
@@ -45,12 +46,12 @@ impl Rollback<'_> {
         match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
             Ok(Worked::Done { .. }) => Ok(End::Done),
             Ok(_) => Ok(End::Unfinished),
-            Err(error) => Err(self.with_state_of_restore(error)),
+            Err(error) => Err(self.add_that_restore_succeeded(error)),
         }
     }
 
     /// Adds to an error of the clean-up that the earlier version is live all the same.
-    fn with_state_of_restore(&self, error: Error) -> Error {
+    fn add_that_restore_succeeded(&self, error: Error) -> Error {
         if !self.unrestored.borrow().is_empty() || self.plan.applies.iter().all(|step| step.before.is_none())
         {
             return error;
@@ -105,6 +106,7 @@ impl Rollback<'_> {
         (!has_existed && !is_retained).then(|| RecordedResource::live(&step.id, &state))
     }
 
+    /// Carries out one step. A delete that fails for good is noted on record, so that the next deploy goes on without the resource.
     async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let error = match self.try_delete(step).await {
             Err(error) => error,
@@ -131,6 +133,8 @@ impl Rollback<'_> {
         else {
             return Ok(StepEnd::Unchanged);
         };
+
+        // An earlier invocation of this run has given the delete up.
         if own.state.failed_delete() == Some(self.nonce()) {
             let message = format!("`{id}` ({}) has left `{}` in AWS", step.type_name, own.state.id());
             return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
@@ -142,6 +146,7 @@ impl Rollback<'_> {
         if own.remnant().is_some() {
             return Ok(engine.throw_away(&own).await?.into());
         }
+
         // If its delete fails, a later create may remove it. But a store may have got data, so that would be taken into use again.
         if !holds_data(&step.type_name) {
             own.state.change_own(|own| own.remnant.set(Some(Remnant::Proven)));
@@ -150,17 +155,22 @@ impl Rollback<'_> {
         engine.dispose(&own, stack_plan::policy_of(&own.state)).await
     }
 
+    /// Takes a resource away from a logical id that had none before the run. It is deleted only if the run has created it, and no
+    /// policy retains it.
     pub(super) async fn undo_create(
         &self,
         address: &ResourceAddress,
         state: &ResourceState,
     ) -> Result<StepEnd> {
         let own = RecordedResource::live(address, state);
+
         if self.plan.step(address)?.operation == Operation::Adopt {
             // The run has not created it, but only the store of its attributes.
             self.engine.delete_attribute_store(state).await?;
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
+
+        // The run has taken an existing resource into use again. That goes back to where it came from.
         if let Some(earlier) = earlier_delete(self.plan, address, state) {
             return self.undo_revival(address, earlier, own.leaves()).await;
         }
@@ -168,13 +178,16 @@ impl Rollback<'_> {
             finish!(self.restore_retained(address).await?);
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
+
         if self.engine.has_resources_inside(address) {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
+
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
         let is_retained =
             state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address);
+
         if deleted_target(state).is_some() {
             // Its handler does not tell whether the resource that it would delete has existed before.
             return self.engine.dispose(&own, DeletionPolicy::Retain).await;
@@ -184,32 +197,38 @@ impl Rollback<'_> {
             finish!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
             return self.engine.dispose(&own, DeletionPolicy::Retain).await;
         }
+
         if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
             // The resource state stays too, so that the next deploy continues with it.
             return Ok(self.engine.change(own.becomes(orphaned(address, state))).await?.did(Work::Retain));
         }
+
         self.engine.dispose(&own, DeletionPolicy::Delete).await
     }
 
     /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
     fn is_in_retained_stack(&self, address: &ResourceAddress) -> bool {
-        let new = address
-            .ancestors()
-            .filter(|path| self.plan.step(path).is_ok_and(|step| step.operation == Operation::Create));
-        let mut finished =
-            new.filter_map(|path| self.engine.resource(&path)).filter(|stack| !stack.is_unfinished());
-        finished.any(|stack| stack.deletion_policy() == Some(DeletionPolicy::Retain))
+        for stack in address.ancestors() {
+            let is_new = self.plan.step(&stack).is_ok_and(|step| step.operation == Operation::Create);
+            let Some(state) = self.engine.resource(&stack) else { continue };
+
+            if is_new && !state.is_unfinished() && state.deletion_policy() == Some(DeletionPolicy::Retain) {
+                return true;
+            }
+        }
+        false
     }
 }
 
-/// Returns the state of a resource that a rollback retains. AWS may delete it together with what it is built on.
+/// Returns the state of a resource that a rollback retains. AWS may delete the resource together with what it is built on, so the
+/// state is marked as doubtful, and the next run reads the resource before it plans.
 pub(super) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
-    let mut state = state.clone();
     // The parameters of a nested stack may name anything.
-    if (!state.dependency_list().is_empty() || address.ancestors().next().is_some())
-        && !choose(Subject::Existing(&state)).is_opaque()
-        && state.type_name() != NESTED
-    {
+    let is_built_on_others = state.depends_on().next().is_some() || address.ancestors().next().is_some();
+    let can_be_read = !choose(Subject::Existing(state)).is_opaque() && state.type_name() != NESTED;
+
+    let mut state = state.clone();
+    if is_built_on_others && can_be_read {
         state.set_doubtful(true);
     }
     state

@@ -10,64 +10,86 @@ use crate::stack_plan::{self, Step};
 use crate::state::ResourceState;
 
 impl Rollback<'_> {
-    /// Returns the differences that the errors of the rollback do not explain.
+    /// Returns an error for each resource that is not as before the run, unless one of the `errors` of the rollback explains that.
     pub(super) fn differences(&self, errors: &[Error]) -> Vec<Error> {
-        let is_named = |address: &ResourceAddress| {
-            errors
-                .iter()
-                .flat_map(Error::each)
-                .any(|error| error.details().get("logicalId").is_some_and(|named| named == address))
-        };
-        let steps = self
-            .plan
-            .applies
-            .iter()
-            .filter(|step| errors.is_empty() || step.before.is_some() && !is_named(&step.id));
-        steps.filter_map(|step| self.difference(step)).collect()
+        let mut differences = Vec::new();
+
+        for step in &self.plan.applies {
+            // After an error, new resources are expected to be left.
+            if !errors.is_empty() && (step.before.is_none() || is_named(&step.id, errors)) {
+                continue;
+            }
+            let Some(difference) = self.difference(step) else { continue };
+
+            let message = format!("`{}` ({}) {difference}", step.id, step.type_name);
+            let error =
+                Error::new(Code::ProvisioningFailed, message).hint("deploy the template that you want");
+            differences.push(error.detail("logicalId", &step.id));
+        }
+        differences
     }
 
-    fn difference(&self, step: &Step) -> Option<Error> {
-        let id = &step.id;
-        let added = self.added_deletes(id);
-        let left = added
-            .iter()
-            .find(|recorded| recorded.remnant().is_some() && stack_plan::is_deleted(&recorded.state));
-        let difference = if let Some(left) = left {
-            format!("has left `{}` in AWS", left.state.id())
-        } else if self.engine.has_open_call(id) {
-            "has a call whose outcome is not known".to_owned()
-        } else if let Some(before) = step.before.as_ref()
-            && self.engine.resource(id).is_none()
-        {
-            format!("was `{}`, which is gone", before.id())
-        } else {
-            let before = step.before.as_ref()?;
-            let now = self.engine.resource(id)?;
-            let is_other = before.generation() == now.generation()
-                && self.engine.physical_resources(id, before) != self.engine.physical_resources(id, &now);
-            if let Some(kept) =
-                now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
-            {
-                format!("keeps the values of {}, which no update can remove", serde_json::json!(kept))
-            } else if let Some(name) = overwritten_since_import(before, &now) {
-                format!(
-                    "keeps its new {name}, because cdkd has not stored the value with which it was imported"
-                )
-            } else if changed_generator(before, &now).is_some() {
-                "keeps its new value; Secrets Manager has the earlier one as the version `AWSPREVIOUS`"
-                    .to_owned()
-            } else if is_other
-                && !choose(Subject::Existing(&now)).is_opaque()
-                && !schema::is_expanded(now.type_name())
-            {
-                format!("was `{}`, which had to be deleted, and is now `{}`", before.id(), now.id())
-            } else {
-                return None;
+    /// Says how the resource of a step differs from before the run. The text continues a sentence that begins with its address.
+    fn difference(&self, step: &Step) -> Option<String> {
+        let address = &step.id;
+
+        for left in self.added_deletes(address) {
+            if left.remnant().is_some() && stack_plan::is_deleted(&left.state) {
+                return Some(format!("has left `{}` in AWS", left.state.id()));
             }
+        }
+        if self.engine.has_open_call(address) {
+            return Some("has a call whose outcome is not known".to_owned());
+        }
+
+        let before = step.before.as_ref()?;
+        let Some(now) = self.engine.resource(address) else {
+            return Some(format!("was `{}`, which is gone", before.id()));
         };
-        let error = Error::new(Code::ProvisioningFailed, format!("`{id}` ({}) {difference}", step.type_name));
-        Some(error.hint("deploy the template that you want").detail("logicalId", id))
+
+        // These values cannot be put back.
+        if let Some(kept) = now.own().residue.get()
+            && before.own().residue.get() != Some(kept)
+        {
+            return Some(format!(
+                "keeps the values of {}, which no update can remove",
+                serde_json::json!(kept)
+            ));
+        }
+        if let Some(name) = overwritten_since_import(before, &now) {
+            return Some(format!(
+                "keeps its new {name}, because cdkd has not stored the value with which it was imported"
+            ));
+        }
+        if changed_generator(before, &now).is_some() {
+            return Some(
+                "keeps its new value; Secrets Manager has the earlier one as the version `AWSPREVIOUS`"
+                    .to_owned(),
+            );
+        }
+
+        // The rollback has created the resource again, and AWS has given it another id.
+        let is_recreated = before.generation() == now.generation()
+            && self.engine.physical_resources(address, before)
+                != self.engine.physical_resources(address, &now);
+        if is_recreated
+            && !choose(Subject::Existing(&now)).is_opaque()
+            && !schema::is_expanded(now.type_name())
+        {
+            return Some(format!(
+                "was `{}`, which had to be deleted, and is now `{}`",
+                before.id(),
+                now.id()
+            ));
+        }
+        None
     }
+}
+
+/// Whether one of the errors is about a resource.
+fn is_named(address: &ResourceAddress, errors: &[Error]) -> bool {
+    let mut all = errors.iter().flat_map(Error::each);
+    all.any(|error| error.details().get("logicalId").is_some_and(|named| named == address))
 }
 
 /// Returns a property that an imported resource had with an unknown value, and that the run has set.

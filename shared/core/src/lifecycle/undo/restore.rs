@@ -185,7 +185,7 @@ impl Rollback<'_> {
         let mut changes = match &waiting {
             // An update may have failed half way before the resource was replaced.
             Some(old) => {
-                [old.leaves(), vec![put(address, Target::of_state(address, before)?.noted(&old.state))]]
+                [old.leaves(), vec![put(address, Target::from_state(address, before)?.noted(&old.state))]]
                     .concat()
             }
             // `recreate` creates the old resource again if it was deleted to make room.
@@ -254,7 +254,7 @@ impl Rollback<'_> {
             let Some(now) = self.engine.confirm(&RecordedResource::live(address, &now)).await? else {
                 return Ok(StepEnd::Unchanged);
             };
-            finish!(self.engine.update(&Target::of_state(address, before)?, &now).await?);
+            finish!(self.engine.update(&Target::from_state(address, before)?, &now).await?);
         }
         self.restore_state(address, before).await?;
 
@@ -309,7 +309,7 @@ impl Rollback<'_> {
             }
         }
 
-        let target = Target::of_state(address, before)?;
+        let target = Target::from_state(address, before)?;
         let mut state = target.after(&ResourceState::new(before.type_name(), ""));
         state.set_generation(before.generation());
         state.set_origin(before.origin().cloned());

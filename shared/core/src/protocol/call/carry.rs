@@ -1,4 +1,5 @@
-//! This module carries a call from its stored intent to its stored outcome.
+//! Carries a call from its stored intent to its stored outcome: it sends the call, polls its status, reads the attributes of the
+//! resource, and writes the outcome. Each method takes one reply, and returns the next state with the effect that it waits for.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use super::outcome::{completed, failed_update, put_states, remnant};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
-use super::{TRIES, TimeBudget};
+use super::{MAX_TRIES, TimeBudget};
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
@@ -22,9 +23,9 @@ use crate::timestamp::{Timestamp, millis};
 use crate::{schema, stack_plan};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
-const READS: u32 = 5;
+const MAX_READ_RETRIES: u32 = 5;
 /// How often a call that may have arrived is sent again if it is denied.
-const DENIALS: u32 = 2;
+const MAX_DENIALS: u32 = 2;
 /// The first wait for an outcome. Each wait is 1.5 times as long as the one before, up to
 /// `LAST_POLL`.
 const FIRST_POLL: Duration = Duration::from_millis(100);
@@ -59,14 +60,18 @@ pub struct Carry {
     may_have_arrived: bool,
     /// See [`super::Request::wait`].
     wait: Wait,
-    doing: Carrying,
+    current: CarryState,
 }
 
+/// What a [`Carry`] waits for. The first four are where it begins, and wait for nothing.
 #[derive(Clone, Debug, PartialEq)]
-enum Carrying {
+enum CarryState {
     Send,
-    Follow(Asked),
+    /// An earlier invocation has stored the request token, so the status can be polled.
+    Follow(AcceptedRequest),
+    /// An earlier invocation may have sent a delete, whose request token is not known.
     Find,
+    /// AWS no longer remembers the request, so only the resource can tell its outcome.
     Inspect,
     /// The call is sent under its one client token until it is answered.
     Sending {
@@ -75,13 +80,14 @@ enum Carrying {
     PausingToSend {
         tries: u32,
     },
-    Noting(Asked),
-    Pausing(Asked),
-    Polling(Asked),
+    StoringToken(AcceptedRequest),
+    Pausing(AcceptedRequest),
+    Polling(AcceptedRequest),
     /// Reads a resource on which AWS still works.
-    ReadingEarly(Asked),
+    ReadingEarly(AcceptedRequest),
     /// Puts it on record.
-    PuttingOnRecord(Asked),
+    PuttingOnRecord(AcceptedRequest),
+    /// Reads the attributes of a resource after its create or update.
     Reading {
         identifier: PhysicalId,
         tries: u32,
@@ -90,18 +96,19 @@ enum Carrying {
         identifier: PhysicalId,
         tries: u32,
     },
-    Finding {
+    FindingDelete {
         tries: u32,
     },
     PausingToFind {
         tries: u32,
     },
-    Seeing {
+    CheckingExistence {
         tries: u32,
     },
-    PausingToSee {
+    PausingToCheck {
         tries: u32,
     },
+    /// Stores a failure. `left` is what a failed create may have left, which is discarded next.
     Failing {
         error: Error,
         left: Option<Box<PendingDelete>>,
@@ -111,29 +118,31 @@ enum Carrying {
     Leaving {
         identifier: PhysicalId,
     },
+    /// Stores the outcome.
     Ending(Carried),
 }
 
 /// A request that Cloud Control has accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Asked {
+struct AcceptedRequest {
     request_token: String,
     identifier: Option<PhysicalId>,
+    /// The pause before the next poll.
     wait: Duration,
     /// How many times in a row the status could not be read.
-    silent: u32,
+    failed_polls: u32,
     /// How many times the resource was read before its create has ended, and when it is read next.
     early_reads: u32,
     next_early_read: Timestamp,
 }
 
-impl Asked {
+impl AcceptedRequest {
     fn new(request_token: String, identifier: Option<PhysicalId>) -> Self {
         Self {
             request_token,
             identifier,
             wait: FIRST_POLL,
-            silent: 0,
+            failed_polls: 0,
             early_reads: 0,
             next_early_read: Timestamp::EPOCH,
         }
@@ -149,7 +158,7 @@ impl Carry {
             is_on_record: false,
             may_have_arrived: false,
             wait: Wait::Settled,
-            doing: Carrying::Send,
+            current: CarryState::Send,
         }
     }
 
@@ -162,17 +171,19 @@ impl Carry {
     pub fn resume(budget: TimeBudget, open: &Open, now: Timestamp) -> Self {
         let new = Self::send(budget, open.intent.clone());
         match next_recovery_step(open, now) {
-            RecoveryStep::Poll { request_token } => {
-                Self { doing: Carrying::Follow(Asked::new(request_token, open.identifier.clone())), ..new }
-            }
+            RecoveryStep::Poll { request_token } => Self {
+                current: CarryState::Follow(AcceptedRequest::new(request_token, open.identifier.clone())),
+                ..new
+            },
             RecoveryStep::SendAgain => Self { may_have_arrived: true, ..new },
-            RecoveryStep::FindRequest => Self { doing: Carrying::Find, ..new },
-            RecoveryStep::Inspect => Self { doing: Carrying::Inspect, ..new },
+            RecoveryStep::FindRequest => Self { current: CarryState::Find, ..new },
+            RecoveryStep::Inspect => Self { current: CarryState::Inspect, ..new },
         }
     }
 
-    fn on(self, doing: Carrying, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    /// Enters a state, and asks for the effect whose reply that state takes.
+    fn wait_in(self, current: CarryState, effect: Effect) -> Next<Self> {
+        Next::go(Self { current, ..self }, effect)
     }
 
     fn is_late(&self, now: Timestamp) -> bool {
@@ -185,25 +196,32 @@ impl Carry {
 
     fn try_to_send(self, tries: u32) -> Next<Self> {
         let send = Effect::Send(Box::new(self.intent.clone()));
-        self.on(Carrying::Sending { tries }, send)
+        self.wait_in(CarryState::Sending { tries }, send)
     }
 
-    fn no_response(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
+    /// Takes a refusal of the call, or the lack of a response. If the call may have arrived, it is sent again under the same token.
+    fn send_again_or_fail(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
+
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
-        let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < DENIALS;
+        let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < MAX_DENIALS;
         if !(self.may_have_arrived && may_pass) {
             let may_have_changed = self.may_have_arrived;
             return self.fail(None, &refused.code, &refused.message, may_have_changed);
         }
+
         let tries = tries + 1;
         if self.is_late(now) {
             return Next::End(Ok(Carried::Unfinished));
         }
-        if tries >= TRIES {
+        if tries >= MAX_TRIES {
             return Next::failed(refused.error);
         }
-        self.on(Carrying::PausingToSend { tries }, Effect::Pause { duration: backoff(tries), jitter: true })
+
+        self.wait_in(
+            CarryState::PausingToSend { tries },
+            Effect::Pause { duration: backoff(tries), jitter: true },
+        )
     }
 
     /// Notes that the provider has accepted the call, or has begun its next stage.
@@ -211,74 +229,92 @@ impl Carry {
         if progress.status != Status::InProgress {
             return self.finished(progress);
         }
+
         let accepted = Entry::Accepted {
             id: self.intent.id.clone(),
             request_token: progress.request_token.clone(),
             identifier: progress.identifier.clone(),
         };
-        let asked = Asked::new(progress.request_token, progress.identifier);
-        self.on(Carrying::Noting(asked), Effect::Append(vec![accepted]))
+        let request = AcceptedRequest::new(progress.request_token, progress.identifier);
+        self.wait_in(CarryState::StoringToken(request), Effect::Append(vec![accepted]))
     }
 
-    fn pause(self, asked: Asked) -> Next<Self> {
-        let pause = Effect::Pause { duration: asked.wait, jitter: false };
-        self.on(Carrying::Pausing(asked), pause)
+    fn pause(self, request: AcceptedRequest) -> Next<Self> {
+        let pause = Effect::Pause { duration: request.wait, jitter: false };
+        self.wait_in(CarryState::Pausing(request), pause)
     }
 
     /// Takes the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
     /// never the call (requirement P1).
-    fn polled(mut self, now: Timestamp, mut asked: Asked, response: ProviderResult<Progress>) -> Next<Self> {
-        match response {
-            Ok(mut progress) => {
-                asked.silent = 0;
-                asked.identifier = progress.identifier.take().or(asked.identifier);
-                progress.identifier.clone_from(&asked.identifier);
-                if progress.status != Status::InProgress {
-                    return self.finished(progress);
-                }
-                if self.intent.provider.is_some_and(ProviderKind::directs_polls) {
-                    if progress.request_token != asked.request_token {
-                        return self.accepted(progress);
-                    }
-                    let pause = progress.retry_after.filter(|at| *at >= now).map(|at| at.since(now));
-                    asked.wait = pause.unwrap_or(FIRST_POLL);
-                    return self.pause(asked);
-                }
-                // Cloud Control names the time at which a resource may be complete, and not when others can
-                // use it.
-                let hint = if self.may_be_used_early() { None } else { progress.retry_after };
-                let hint = hint.map_or(Duration::ZERO, |at| at.since(now)).min(LONGEST_HINT);
-                let longer = Duration::from_millis(millis(asked.wait).unsigned_abs() * 3 / 2);
-                asked.wait = longer.min(LAST_POLL).max(hint);
-                match asked.identifier.clone() {
-                    Some(identifier) if now >= asked.next_early_read && self.may_be_used_early() => {
-                        asked.next_early_read = now + backoff(asked.early_reads);
-                        asked.early_reads += 1;
-                        let read = Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier };
-                        self.on(Carrying::ReadingEarly(asked), read)
-                    }
-                    _ => self.pause(asked),
-                }
-            }
-            Err(refused) if refused.may_pass() => {
-                asked.silent += 1;
-                asked.wait = backoff(asked.silent);
-                let pause = Effect::Pause { duration: asked.wait, jitter: true };
-                self.on(Carrying::Pausing(asked), pause)
-            }
-            Err(refused) if refused.code == "RequestTokenNotFoundException" => {
-                // Cloud Control forgets a request after seven days. A delete is planned again, and if the
-                // resource is gone by then, it counts as deleted.
-                match self.intent.operation {
-                    Operation::Delete => self.not_sent(),
-                    Operation::Create | Operation::Update => {
-                        self.intent.identifier = asked.identifier.or(self.intent.identifier);
-                        self.inspect()
-                    }
-                }
-            }
-            Err(refused) => Next::failed(refused.error),
+    fn polled(
+        mut self,
+        now: Timestamp,
+        mut request: AcceptedRequest,
+        response: ProviderResult<Progress>,
+    ) -> Next<Self> {
+        let refused = match response {
+            Ok(progress) => return self.take_status(now, request, progress),
+            Err(refused) => refused,
+        };
+
+        if refused.may_pass() {
+            request.failed_polls += 1;
+            request.wait = backoff(request.failed_polls);
+            let pause = Effect::Pause { duration: request.wait, jitter: true };
+            return self.wait_in(CarryState::Pausing(request), pause);
         }
+        if refused.code != "RequestTokenNotFoundException" {
+            return Next::failed(refused.error);
+        }
+
+        // Cloud Control forgets a request after seven days. A delete is planned again, and if the resource is gone by then, it
+        // counts as deleted.
+        if self.intent.operation == Operation::Delete {
+            return self.not_sent();
+        }
+        self.intent.identifier = request.identifier.or(self.intent.identifier);
+        self.inspect()
+    }
+
+    /// Takes the status of a request, and decides when to poll again.
+    fn take_status(self, now: Timestamp, mut request: AcceptedRequest, mut progress: Progress) -> Next<Self> {
+        // A status need not repeat the identifier that an earlier one had.
+        request.failed_polls = 0;
+        request.identifier = progress.identifier.take().or(request.identifier);
+        progress.identifier.clone_from(&request.identifier);
+
+        if progress.status != Status::InProgress {
+            return self.finished(progress);
+        }
+
+        // Such a provider says exactly when to ask again, and begins each stage of its work with a new token.
+        if self.intent.provider.is_some_and(ProviderKind::directs_polls) {
+            if progress.request_token != request.request_token {
+                return self.accepted(progress);
+            }
+            request.wait = match progress.retry_after {
+                Some(next_poll) if next_poll >= now => next_poll.since(now),
+                _ => FIRST_POLL,
+            };
+            return self.pause(request);
+        }
+
+        // Cloud Control names the time at which a resource may be complete, and not when others can use it.
+        let hint = if self.may_be_used_early() { None } else { progress.retry_after };
+        let hint = hint.map_or(Duration::ZERO, |complete| complete.since(now)).min(LONGEST_HINT);
+        let longer = Duration::from_millis(millis(request.wait).unsigned_abs() * 3 / 2);
+        request.wait = longer.min(LAST_POLL).max(hint);
+
+        if let Some(identifier) = request.identifier.clone()
+            && now >= request.next_early_read
+            && self.may_be_used_early()
+        {
+            request.next_early_read = now + backoff(request.early_reads);
+            request.early_reads += 1;
+            let read = Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier };
+            return self.wait_in(CarryState::ReadingEarly(request), read);
+        }
+        self.pause(request)
     }
 
     /// Continues a create or an update that AWS no longer remembers. An update counts as one that has failed half way, so the next
@@ -290,13 +326,13 @@ impl Carry {
             Operation::Update if is_readable => {
                 self.fail(None, "NotKnown", "AWS no longer remembers the request", true)
             }
-            Operation::Create if is_readable && self.intent.identifier.is_some() => self.see(0),
+            Operation::Create if is_readable && self.intent.identifier.is_some() => self.check_existence(0),
             _ => Next::failed(unknown(&self.intent)),
         }
     }
 
     /// Decides the outcome of an open call from a read of its resource. A create has succeeded only if the resource has its mark.
-    fn seen(self, model: Option<&Value>) -> Next<Self> {
+    fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
         let identifier = self.own_identifier();
         match (self.intent.operation, model) {
             (Operation::Delete, None) => self.done(&identifier, None),
@@ -325,28 +361,32 @@ impl Carry {
     /// Takes the model of a resource on which AWS still works, and puts it on record for those that can use
     /// it by now. AWS may not find it yet. It may also find one that somebody else has under this name: the
     /// create is about to fail then.
-    fn read_early(self, asked: Asked, response: ProviderResult<Option<Value>>) -> Next<Self> {
+    fn read_early(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
         let schema = schema::lookup(&self.intent.type_name);
-        let (Some(schema), Ok(Some(model)), Some(identifier)) = (schema, response, &asked.identifier) else {
-            return self.pause(asked);
+        let (Some(schema), Ok(Some(model)), Some(identifier)) = (schema, response, &request.identifier)
+        else {
+            return self.pause(request);
         };
+
         if !stack_plan::is_marked(&schema, &model, mark(&self.intent.client_token)) {
-            return self.pause(asked);
+            return self.pause(request);
         }
+
         let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, &model)));
         for state in put_states(&mut changes) {
             if self.wait == Wait::Usable {
-                state.set_stabilizing(Some(&asked.request_token));
+                state.set_stabilizing(Some(&request.request_token));
             } else {
                 state.set_unfinished();
             }
         }
+
         if self.wait == Wait::Usable {
             let outcome = Outcome::Done { identifier: identifier.clone() };
             return self.end(Carried::Done, outcome, changes);
         }
         let entries = changes.into_iter().map(Entry::Change).collect();
-        self.on(Carrying::PuttingOnRecord(asked), Effect::Append(entries))
+        self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries))
     }
 
     /// Takes the outcome of a request that has ended.
@@ -355,6 +395,7 @@ impl Carry {
             let is_undone = self.intent.provider.is_some_and(|provider| provider.has_undone(code));
             return self.fail(progress.identifier.as_ref(), code, message, !is_undone);
         }
+
         let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
             return self.done(&identifier, None);
@@ -370,40 +411,47 @@ impl Carry {
             let returned = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
             return self.done(&identifier, Some(&returned));
         }
+
         let Some(schema) = schema::lookup(&self.intent.type_name) else {
             return self.done(&identifier, Some(&Map::new()));
         };
-        let complete = |model: &Value| schema.read_only.iter().all(|path| model.get(path.top()).is_some());
-        let is_old = self.intent.operation == Operation::Update && stack_plan::has_to_be_read(type_name);
-        match model {
-            _ if is_old => self.read(identifier, 0),
-            Some(model) if complete(&model) => self.done(&identifier, Some(&attributes(&schema, &model))),
-            _ => match attributes_of_identifier(&schema, &identifier) {
-                Some(attributes) => self.done(&identifier, Some(&attributes)),
-                None => self.read(identifier, 0),
-            },
+
+        // After an update of some types, the model in the response may still have the old attributes.
+        if self.intent.operation == Operation::Update && stack_plan::has_to_be_read(type_name) {
+            return self.read(identifier, 0);
+        }
+
+        // The read is saved if the response has all attributes, or if they all follow from the identifier.
+        if let Some(model) = model
+            && schema.read_only.iter().all(|path| model.get(path.top()).is_some())
+        {
+            return self.done(&identifier, Some(&attributes(&schema, &model)));
+        }
+        match attributes_of_identifier(&schema, &identifier) {
+            Some(attributes) => self.done(&identifier, Some(&attributes)),
+            None => self.read(identifier, 0),
         }
     }
 
     fn read(self, identifier: PhysicalId, tries: u32) -> Next<Self> {
         let read =
             Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: identifier.clone() };
-        self.on(Carrying::Reading { identifier, tries }, read)
+        self.wait_in(CarryState::Reading { identifier, tries }, read)
     }
 
-    fn find(self, tries: u32) -> Next<Self> {
+    fn find_delete(self, tries: u32) -> Next<Self> {
         let find = Effect::FindDelete {
             type_name: self.intent.type_name.clone(),
             identifier: self.own_identifier(),
             since: self.intent.at - CLOCK_SKEW,
         };
-        self.on(Carrying::Finding { tries }, find)
+        self.wait_in(CarryState::FindingDelete { tries }, find)
     }
 
-    fn see(self, tries: u32) -> Next<Self> {
+    fn check_existence(self, tries: u32) -> Next<Self> {
         let read =
             Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: self.own_identifier() };
-        self.on(Carrying::Seeing { tries }, read)
+        self.wait_in(CarryState::CheckingExistence { tries }, read)
     }
 
     /// Takes the model of a resource after a create or an update. AWS may not find a new resource at once
@@ -420,23 +468,27 @@ impl Carry {
             Ok(model) => model.is_none(),
             Err(refused) => refused.may_pass(),
         };
+
         if let Some((tries, pause)) = self.retry_read(now, may_pass, tries) {
-            return self.on(Carrying::PausingToRead { identifier, tries }, pause);
+            return self.wait_in(CarryState::PausingToRead { identifier, tries }, pause);
         }
+
         let model = response.ok().flatten();
         // The resource state keeps what it has if the resource cannot be read after an update.
-        let is_kept = model.is_none() && self.intent.operation == Operation::Update;
-        let schema = if is_kept { None } else { schema::lookup(&self.intent.type_name) };
-        let kept = schema.map(|schema| {
-            let model = model.unwrap_or_else(|| model_of_identifier(&schema, &identifier));
-            attributes(&schema, &model)
-        });
-        self.done(&identifier, kept.as_ref())
+        if model.is_none() && self.intent.operation == Operation::Update {
+            return self.done(&identifier, None);
+        }
+        let Some(schema) = schema::lookup(&self.intent.type_name) else {
+            return self.done(&identifier, None);
+        };
+
+        let model = model.unwrap_or_else(|| model_of_identifier(&schema, &identifier));
+        self.done(&identifier, Some(&attributes(&schema, &model)))
     }
 
     /// Returns the number of the next try and the pause before it, or `None` if the read is not repeated.
     fn retry_read(&self, now: Timestamp, may_pass: bool, tries: u32) -> Option<(u32, Effect)> {
-        if !may_pass || tries >= READS || self.is_late(now) {
+        if !may_pass || tries >= MAX_READ_RETRIES || self.is_late(now) {
             return None;
         }
         let tries = tries + 1;
@@ -449,6 +501,7 @@ impl Carry {
         self.end(Carried::Done, outcome, changes)
     }
 
+    /// Ends a call that has had no effect, or not all of it, so that its step is planned again.
     fn not_sent(self) -> Next<Self> {
         let outcome = Outcome::Failed { code: "NotSent".to_owned(), message: String::new() };
         // A delete may have been begun, and have failed half way.
@@ -458,7 +511,7 @@ impl Carry {
 
     fn end(self, carried: Carried, outcome: Outcome, changes: Vec<Change>) -> Next<Self> {
         let entries = self.outcome(outcome, changes);
-        self.on(Carrying::Ending(carried), Effect::Append(entries))
+        self.wait_in(CarryState::Ending(carried), Effect::Append(entries))
     }
 
     fn outcome(&self, outcome: Outcome, changes: Vec<Change>) -> Vec<Entry> {
@@ -467,7 +520,8 @@ impl Carry {
         entries
     }
 
-    /// Ends a call that has failed or was refused. `named` is the identifier in the response.
+    /// Ends a call that has failed or was refused. `named` is the identifier in the response, and `may_have_changed` says that the
+    /// call may have changed the resource all the same.
     fn fail(
         self,
         named: Option<&PhysicalId>,
@@ -475,30 +529,33 @@ impl Carry {
         message: &str,
         may_have_changed: bool,
     ) -> Next<Self> {
-        let Intent { operation, address: logical_id, type_name, .. } = &self.intent;
+        let Intent { operation, address, type_name, .. } = &self.intent;
         if *operation == Operation::Delete {
             let identifier = self.own_identifier();
             // A resource that does not exist counts as deleted (requirement P4).
-            if Fault::of_code(code) == Fault::NotFound {
+            if Fault::from_code(code) == Fault::NotFound {
                 return self.done(&identifier, None);
             }
             if let Some(error) = stays_by_design(&self.intent, message) {
-                let warn =
-                    Effect::Warn { address: logical_id.clone(), identifier: identifier.clone(), error };
-                return self.on(Carrying::Leaving { identifier }, warn);
+                let warn = Effect::Warn { address: address.clone(), identifier: identifier.clone(), error };
+                return self.wait_in(CarryState::Leaving { identifier }, warn);
             }
         }
+
         let left = if !self.is_on_record && (named.is_some() || self.may_have_arrived) {
             remnant(&self.intent, named, code)
         } else {
             None
         };
+
         let mut changes: Vec<Change> = left.iter().cloned().map(Change::Later).collect();
-        if may_have_changed && !matches!(Fault::of_code(code), Fault::NotFound | Fault::NotUpdatable) {
+        if may_have_changed && !matches!(Fault::from_code(code), Fault::NotFound | Fault::NotUpdatable) {
             changes.extend(failed_update(&self.intent));
             changes.extend(self.intent.otherwise.iter().cloned());
         }
-        let mut error = failed_call(&self.budget.key, *operation, logical_id, type_name, code, message);
+
+        let mut error = failed_call(&self.budget.key, *operation, address, type_name, code, message);
+
         // Nothing proves that the handler has made what it names, so that is not deleted.
         if let Some(other) = named.filter(|named| self.intent.identifier.as_ref() != Some(named))
             && *operation == Operation::Update
@@ -507,9 +564,10 @@ impl Carry {
             let message = format!("{}; its handler may have left `{other}`", error.message());
             error = error.with_message(message);
         }
+
         let entries =
             self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
-        self.on(Carrying::Failing { error, left: left.map(Box::new) }, Effect::Append(entries))
+        self.wait_in(CarryState::Failing { error, left: left.map(Box::new) }, Effect::Append(entries))
     }
 }
 
@@ -517,75 +575,81 @@ impl Machine for Carry {
     type Output = Carried;
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let doing = self.doing.clone();
-        match doing {
-            Carrying::Send => return self.try_to_send(0),
-            Carrying::Follow(asked) => return self.pause(asked),
-            Carrying::Find => return self.find(0),
-            Carrying::Inspect => return self.inspect(),
+        let current = self.current.clone();
+        match current {
+            CarryState::Send => return self.try_to_send(0),
+            CarryState::Follow(request) => return self.pause(request),
+            CarryState::Find => return self.find_delete(0),
+            CarryState::Inspect => return self.inspect(),
             _ => {}
         }
+
         let reply = match all(replies) {
             // A pause may come with another effect. One of their responses is enough.
             Ok(mut replies) => replies.pop().unwrap_or(Reply::Done),
             Err(error) => return Next::failed(error),
         };
-        match (doing, reply) {
-            (Carrying::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.accepted(progress),
-            (Carrying::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
-                self.no_response(now, *refused, tries)
+
+        match (current, reply) {
+            (CarryState::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.accepted(progress),
+            (CarryState::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
+                self.send_again_or_fail(now, *refused, tries)
             }
-            (Carrying::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
-            (Carrying::Noting(asked), Reply::Done) => self.pause(asked),
-            (Carrying::Pausing(_), Reply::Done) if self.is_late(now) => Next::End(Ok(Carried::Unfinished)),
-            (Carrying::Pausing(asked), Reply::Done) => {
-                let poll = Effect::Poll { request_token: asked.request_token.clone() };
-                self.on(Carrying::Polling(asked), poll)
+            (CarryState::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
+            (CarryState::StoringToken(request), Reply::Done) => self.pause(request),
+            (CarryState::Pausing(_), Reply::Done) if self.is_late(now) => Next::End(Ok(Carried::Unfinished)),
+            (CarryState::Pausing(request), Reply::Done) => {
+                let poll = Effect::Poll { request_token: request.request_token.clone() };
+                self.wait_in(CarryState::Polling(request), poll)
             }
-            (Carrying::Polling(asked), Reply::ProviderResult(response)) => self.polled(now, asked, response),
-            (Carrying::ReadingEarly(asked), Reply::Model(response)) => self.read_early(asked, response),
-            (Carrying::PuttingOnRecord(asked), Reply::Done) => {
-                Self { is_on_record: true, ..self }.pause(asked)
+            (CarryState::Polling(request), Reply::ProviderResult(response)) => {
+                self.polled(now, request, response)
             }
-            (Carrying::Reading { identifier, tries }, Reply::Model(response)) => {
+            (CarryState::ReadingEarly(request), Reply::Model(response)) => self.read_early(request, response),
+            (CarryState::PuttingOnRecord(request), Reply::Done) => {
+                Self { is_on_record: true, ..self }.pause(request)
+            }
+            (CarryState::Reading { identifier, tries }, Reply::Model(response)) => {
                 self.take_model(now, identifier, tries, response)
             }
-            (Carrying::PausingToRead { identifier, tries }, Reply::Done) => self.read(identifier, tries),
-            (Carrying::Finding { .. }, Reply::Found(Ok(Some(progress))))
+            (CarryState::PausingToRead { identifier, tries }, Reply::Done) => self.read(identifier, tries),
+            (CarryState::FindingDelete { .. }, Reply::Found(Ok(Some(progress))))
                 if progress.status == Status::InProgress =>
             {
                 self.accepted(progress)
             }
             // A delete that has ended may be that of an earlier resource with the same name. Only the
             // resource itself can tell.
-            (Carrying::Finding { .. }, Reply::Found(Ok(_))) => self.see(0),
-            (Carrying::Finding { tries }, Reply::Found(Err(refused))) => {
+            (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
+            (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
                 match self.retry_read(now, refused.may_pass(), tries) {
-                    Some((tries, pause)) => self.on(Carrying::PausingToFind { tries }, pause),
+                    Some((tries, pause)) => self.wait_in(CarryState::PausingToFind { tries }, pause),
                     None => Next::failed(refused.error),
                 }
             }
-            (Carrying::PausingToFind { tries }, Reply::Done) => self.find(tries),
-            (Carrying::Seeing { .. }, Reply::Model(Ok(model))) => self.seen(model.as_ref()),
-            (Carrying::Seeing { tries }, Reply::Model(Err(refused))) => {
+            (CarryState::PausingToFind { tries }, Reply::Done) => self.find_delete(tries),
+            (CarryState::CheckingExistence { .. }, Reply::Model(Ok(model))) => {
+                self.decide_from_model(model.as_ref())
+            }
+            (CarryState::CheckingExistence { tries }, Reply::Model(Err(refused))) => {
                 match self.retry_read(now, refused.may_pass(), tries) {
-                    Some((tries, pause)) => self.on(Carrying::PausingToSee { tries }, pause),
+                    Some((tries, pause)) => self.wait_in(CarryState::PausingToCheck { tries }, pause),
                     None if refused.may_pass() => Next::failed(refused.error),
                     None if self.intent.operation == Operation::Delete => self.not_sent(),
                     None => Next::failed(unknown(&self.intent)),
                 }
             }
-            (Carrying::PausingToSee { tries }, Reply::Done) => self.see(tries),
-            (Carrying::Failing { error, left: Some(left) }, Reply::Done) => {
-                self.on(Carrying::Discarding(error), Effect::Discard(*left))
+            (CarryState::PausingToCheck { tries }, Reply::Done) => self.check_existence(tries),
+            (CarryState::Failing { error, left: Some(left) }, Reply::Done) => {
+                self.wait_in(CarryState::Discarding(error), Effect::Discard(*left))
             }
-            (Carrying::Failing { error, .. } | Carrying::Discarding(error), reply) => {
+            (CarryState::Failing { error, .. } | CarryState::Discarding(error), reply) => {
                 let is_on_record = self.is_on_record || reply == Reply::Is(false);
                 let carried = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
                 Next::End(Ok(carried(error)))
             }
-            (Carrying::Leaving { identifier }, Reply::Done) => self.done(&identifier, None),
-            (Carrying::Ending(carried), Reply::Done) => Next::End(Ok(carried)),
+            (CarryState::Leaving { identifier }, Reply::Done) => self.done(&identifier, None),
+            (CarryState::Ending(carried), Reply::Done) => Next::End(Ok(carried)),
             _ => Next::failed(out_of_step()),
         }
     }

@@ -38,7 +38,7 @@ mod tests;
 mod verdict;
 
 /// How often a call is tried if AWS does not answer it.
-const TRIES: u32 = 12;
+const MAX_TRIES: u32 = 12;
 
 /// For how long a failed call is repeated, and how long the pauses between its tries are at most.
 struct RetryPolicy {
@@ -171,55 +171,69 @@ pub struct Call {
     request: Request,
     began: Option<Timestamp>,
     tries: u32,
-    doing: Calling,
+    state: CallState,
 }
 
+/// What a [`Call`] waits for. Each try goes through the states in this order.
 #[derive(Clone, Debug, PartialEq)]
-enum Calling {
+enum CallState {
     Starting,
-    Waiting,
-    Numbering,
-    Noting(Box<Intent>),
+    /// Only so many calls may be in flight for a type.
+    WaitingForTurn,
+    /// The number of the try makes its client token unique.
+    GettingNumber,
+    StoringIntent(Box<Intent>),
+    /// [`Carry`] sends the call and follows it.
     Carrying(Box<Carry>),
+    /// The try has failed, and another one follows.
     Pausing,
 }
 
 impl Call {
     pub fn new(budget: TimeBudget, request: Request) -> Self {
-        Self { budget, request, began: None, tries: 0, doing: Calling::Starting }
+        Self { budget, request, began: None, tries: 0, state: CallState::Starting }
     }
 
     fn start(mut self) -> Next<Self> {
         let turn = Effect::WaitForTurn { type_name: self.request.type_name.clone() };
-        self.doing = Calling::Waiting;
+        self.state = CallState::WaitingForTurn;
         Next::go(self, turn)
     }
 
+    /// Returns what the journal has to say about a try before it is sent.
     fn intent(&self, now: Timestamp, attempt: u64) -> Intent {
         let request = &self.request;
         let TimeBudget { nonce, key, .. } = &self.budget;
         let stack = key.stack.as_str();
         let token = client_token(nonce, stack, &request.address, request.operation, attempt);
+
         let mut body = request.body.clone();
         let mut then = request.then.clone();
+
+        // A create tags its resource with a mark of the client token, by which a later run can prove whose it is.
         if request.operation == Operation::Create
             && request.part.is_empty()
             && let Some(schema) = schema::lookup(&request.type_name)
         {
             let mark = mark(&token);
             // An update of the tags sends the mark again.
-            put_states(&mut then).for_each(|state| state.set_token(mark));
+            for state in put_states(&mut then) {
+                state.set_token(mark);
+            }
+
             // The name of a stack tells as much, and its template would lose the marks with the next update.
             if !request.provider.is_opaque() {
                 body = stack_plan::mark(&schema, body, stack, &request.address, mark);
             }
         }
+
         if request.provider.responds_by_callback() {
             // This says from which call the attributes come.
             for state in put_states(&mut then) {
                 state.change_own(|own| own.answered.set(Some(token.clone())));
             }
         }
+
         Intent {
             id: format!("{attempt}"),
             address: request.address.clone(),
@@ -241,37 +255,41 @@ impl Call {
         }
     }
 
-    fn carrying(self, now: Timestamp, next: Next<Carry>) -> Next<Self> {
+    /// Passes on what [`Carry`] asks for, or ends the try with its outcome.
+    fn follow_carry(self, now: Timestamp, next: Next<Carry>) -> Next<Self> {
         match next {
             Next::Go(carry, effects) => {
-                Next::Go(Self { doing: Calling::Carrying(Box::new(carry)), ..self }, effects)
+                Next::Go(Self { state: CallState::Carrying(Box::new(carry)), ..self }, effects)
             }
             Next::End(Ok(Carried::Done | Carried::NotSent)) => Next::End(Ok(End::Done)),
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
-            Next::End(Ok(Carried::Failed(error))) => self.again(now, error),
+            Next::End(Ok(Carried::Failed(error))) => self.retry_or_fail(now, error),
             Next::End(Ok(Carried::FailedOnRecord(error)) | Err(error)) => Next::failed(error),
         }
     }
 
     /// Tries a failed call again if that may help, and fails with its error otherwise.
-    fn again(mut self, now: Timestamp, error: Error) -> Next<Self> {
+    fn retry_or_fail(mut self, now: Timestamp, error: Error) -> Next<Self> {
         self.tries += 1;
         let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
+
         // If the resource itself is gone, it does not help to wait for what it depends on.
         let is_named = |arn: &PhysicalId| arn.starts_with("arn:") && error.message().contains(arn.as_str());
         let is_gone = code == "NotFound"
             && self.request.operation == Operation::Update
             && self.request.identifier.as_ref().is_some_and(is_named);
+
         let call = FailedCall {
             is_delete: self.request.operation == Operation::Delete,
             has_new_permissions: self.request.has_new_permissions,
             has_new_dependencies: self.request.has_new_dependencies && !is_gone,
             acting_role: &self.budget.acting_role,
         };
+
         let elapsed = now.since(self.began.unwrap_or(now));
         let duration = match again(code, error.message(), call) {
             Again::Throttled if elapsed < THROTTLING.timeout => backoff(self.tries).min(THROTTLING.interval),
-            Again::Busy if self.tries < TRIES => backoff(self.tries),
+            Again::Busy if self.tries < MAX_TRIES => backoff(self.tries),
             // Most conflicts are over in a moment.
             Again::Conflict if elapsed < CONFLICT.timeout => {
                 backoff(self.tries - 1).min(CONFLICT.interval) / 2
@@ -288,7 +306,7 @@ impl Call {
             _ => return Next::failed(error),
         };
 
-        self.doing = Calling::Pausing;
+        self.state = CallState::Pausing;
         Next::go(self, Effect::Pause { duration, jitter: true })
     }
 }
@@ -297,34 +315,34 @@ impl Machine for Call {
     type Output = End;
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        match self.doing.clone() {
-            Calling::Starting => self.start(),
-            Calling::Carrying(carry) => self.carrying(now, carry.step(now, replies)),
-            Calling::Pausing => match all(replies) {
+        match self.state.clone() {
+            CallState::Starting => self.start(),
+            CallState::Carrying(carry) => self.follow_carry(now, carry.step(now, replies)),
+            CallState::Pausing => match all(replies) {
                 Ok(_) => self.start(),
                 Err(error) => Next::failed(error),
             },
-            Calling::Waiting => match only(replies) {
+            CallState::WaitingForTurn => match only(replies) {
                 Reply::Failed(error) => Next::failed(error),
                 _ if now >= self.budget.ends => Next::End(Ok(End::Unfinished)),
                 _ => {
                     self.began.get_or_insert(now);
-                    self.doing = Calling::Numbering;
+                    self.state = CallState::GettingNumber;
                     Next::go(self, Effect::Number)
                 }
             },
-            Calling::Numbering => match only(replies) {
+            CallState::GettingNumber => match only(replies) {
                 Reply::Number(attempt) => {
                     let intent = self.intent(now, attempt);
-                    self.doing = Calling::Noting(Box::new(intent.clone()));
+                    self.state = CallState::StoringIntent(Box::new(intent.clone()));
                     Next::go(self, Effect::Append(vec![Entry::Intent(intent)]))
                 }
                 reply => Next::unexpected(reply),
             },
-            Calling::Noting(intent) => match only(replies) {
+            CallState::StoringIntent(intent) => match only(replies) {
                 Reply::Done => {
                     let carry = Carry::send(self.budget.clone(), *intent).until(self.request.wait);
-                    self.carrying(now, carry.step(now, Vec::new()))
+                    self.follow_carry(now, carry.step(now, Vec::new()))
                 }
                 reply => Next::unexpected(reply),
             },
@@ -351,13 +369,20 @@ impl Recover {
 
     /// Continues a call of the same run. It fails if that call has failed for good. Otherwise a step whose
     /// call always fails after more than one invocation would repeat it forever.
-    pub fn of_same_run(budget: TimeBudget, open: Open) -> Self {
+    pub(crate) fn within_same_run(budget: TimeBudget, open: Open) -> Self {
         Self { may_fail: true, ..Self::new(budget, open) }
     }
 }
 
-/// Whether a step fails because its call has failed, `elapsed` after it was sent. Otherwise the step makes another one.
-fn is_final(error: &Error, intent: &Intent, elapsed: Duration, is_in_time: bool, acting_role: &str) -> bool {
+/// Whether a step fails because its call has failed, `elapsed` after it was sent. Otherwise the step makes another call.
+/// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
+fn is_final(
+    error: &Error,
+    intent: &Intent,
+    elapsed: Duration,
+    may_wait_for_users: bool,
+    acting_role: &str,
+) -> bool {
     let operation = intent.operation;
     let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
     let is_fresh = elapsed < IAM_PROPAGATION.timeout;
@@ -367,13 +392,14 @@ fn is_final(error: &Error, intent: &Intent, elapsed: Duration, is_in_time: bool,
         has_new_dependencies: is_fresh,
         acting_role,
     };
+
     if falls_back(intent, code, error.message()) {
         return false;
     }
 
     match again(code, error.message(), call) {
         Again::No => true,
-        Again::InUse => !is_in_time,
+        Again::InUse => !may_wait_for_users,
         Again::Throttled => elapsed >= THROTTLING.timeout,
         Again::Inactive => elapsed >= REACTIVATION.timeout,
         _ => !is_fresh,
@@ -385,15 +411,23 @@ impl Machine for Recover {
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let elapsed = now.since(self.open.intent.at);
-        let is_in_time = now < self.budget.in_use_until;
+        let may_wait_for_users = now < self.budget.in_use_until;
+
         let running = self.carry.take();
         let carry = running.map_or_else(|| Carry::resume(self.budget.clone(), &self.open, now), |open| *open);
+
         match carry.step(now, replies) {
             Next::Go(carry, effects) => Next::Go(Self { carry: Some(Box::new(carry)), ..self }, effects),
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
                 if self.may_fail
-                    && is_final(&error, &self.open.intent, elapsed, is_in_time, &self.budget.acting_role) =>
+                    && is_final(
+                        &error,
+                        &self.open.intent,
+                        elapsed,
+                        may_wait_for_users,
+                        &self.budget.acting_role,
+                    ) =>
             {
                 Next::failed(error)
             }

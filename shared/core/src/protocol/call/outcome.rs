@@ -18,42 +18,61 @@ pub fn completed(
     identifier: &PhysicalId,
     attributes: Option<&Map<String, Value>>,
 ) -> Vec<Change> {
-    let in_stack = intent.provider.is_some_and(ProviderKind::has_own_stack);
     let mut changes = intent.then.clone();
-    let mut now = None;
+
+    let mut new_state = None;
     for state in put_states(&mut changes) {
-        if let Some(attributes) = attributes
-            && in_stack
-        {
-            let mut attributes = attributes.clone();
-            let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
-            // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
-            if facts(state.type_name()).parent_of_credential.is_none() {
-                state.set_physical_id(
-                    &reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into(),
-                );
-                state.set_attributes(attributes);
-            }
-            state.set_stack(identifier);
-        } else if intent.part.is_empty() {
-            if let Some(attributes) = attributes {
-                state.set_own_attributes(attributes.clone());
-            }
-            if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
-                state.set_physical_id(&physical_id(state, identifier));
-            }
-        } else if intent.operation == Operation::Create {
+        add_response(state, intent, identifier, attributes);
+        new_state = Some(state.clone());
+    }
+
+    if let Some(new_state) = new_state
+        && intent.part.is_empty()
+    {
+        changes.retain(
+            |change| !matches!(change, Change::Later(pending) if state::is_same(&pending.state, &new_state)),
+        );
+    }
+    changes
+}
+
+/// Adds to a resource state the identifier and the attributes that a call has returned.
+fn add_response(
+    state: &mut ResourceState,
+    intent: &Intent,
+    identifier: &PhysicalId,
+    attributes: Option<&Map<String, Value>>,
+) {
+    // CloudFormation has made the resource in a stack of its own. The identifier is that of the stack, and an output has the physical id.
+    if let Some(attributes) = attributes
+        && intent.provider.is_some_and(ProviderKind::has_own_stack)
+    {
+        let mut attributes = attributes.clone();
+        let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
+
+        // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
+        if facts(state.type_name()).parent_of_credential.is_none() {
+            state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into());
+            state.set_attributes(attributes);
+        }
+        state.set_stack(identifier);
+        return;
+    }
+
+    // The call was about one part of the resource.
+    if !intent.part.is_empty() {
+        if intent.operation == Operation::Create {
             state.set_part(&intent.part, &intent.type_name, identifier);
         }
-        now = Some(state.clone());
+        return;
     }
-    changes.retain(|change| match (change, &now) {
-        (Change::Later(pending), Some(now)) => {
-            !intent.part.is_empty() || !state::is_same(&pending.state, now)
-        }
-        _ => true,
-    });
-    changes
+
+    if let Some(attributes) = attributes {
+        state.set_own_attributes(attributes.clone());
+    }
+    if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
+        state.set_physical_id(&physical_id(state, identifier));
+    }
 }
 
 /// Returns the resource states that changes put on record.
@@ -78,16 +97,18 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
 /// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
 /// a run that dies before the delete does not lose it. `named` is the identifier in the response, which may be an
 /// echo of somebody else's name, so the resource state says whether there is a proof (requirement P2).
-pub fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -> Option<PendingDelete> {
+pub(crate) fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -> Option<PendingDelete> {
     let identifier = named.or(intent.identifier.as_ref()).filter(|identifier| !identifier.is_empty())?;
+
     // Only Cloud Control names what it has not made, and a service that could not tell.
     let is_made = named.is_some()
         && code != crate::services::UNKNOWN_OWNER
         && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
-    let has_collided = Fault::of_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
+    let has_collided = Fault::from_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
     if intent.operation != Operation::Create || has_collided && !is_made {
         return None;
     }
+
     let state = intent.then.iter().find_map(|change| match change {
         Change::Put { state, .. } if intent.part.is_empty() => Some(state.clone()),
         _ => None,
@@ -98,11 +119,15 @@ pub fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -> Optio
         state.set_provisioned_by(ProvisionedBy::CloudControl);
     }
     state.set_physical_id(identifier);
+
+    // A name that nothing had before the call, or one that AWS has generated, proves that the call has made the resource.
     let is_proven = is_made
         || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name.as_str()))
         || schema::lookup(&intent.type_name)
             .is_some_and(|schema| is_generated(&schema, identifier, state.properties()));
-    if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut state);
+    let remnant = if is_proven { Remnant::Proven } else { Remnant::Unproven };
+    remnant.note(&mut state);
+
     if intent.provider.is_some_and(ProviderKind::has_own_stack) {
         state.set_stack(identifier);
     }
@@ -112,22 +137,22 @@ pub fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -> Optio
 /// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
 /// not know of it, the resource would keep what the update has changed before it failed. There is none if CloudFormation has
 /// undone it.
-pub fn failed_update(intent: &Intent) -> Vec<Change> {
+pub(crate) fn failed_update(intent: &Intent) -> Vec<Change> {
     if intent.operation != Operation::Update
         || !intent.part.is_empty()
         || intent.provider.is_some_and(ProviderKind::has_own_stack)
     {
         return Vec::new();
     }
-    let failed = intent.then.iter().filter_map(|change| match change {
-        Change::Put { address, state } => {
-            let address = address.clone();
+
+    let mut changes = Vec::new();
+    for change in &intent.then {
+        if let Change::Put { address, state } = change {
             let call = intent.client_token.clone();
-            Some(Change::FailedUpdate { address, state: state.clone(), call })
+            changes.push(Change::FailedUpdate { address: address.clone(), state: state.clone(), call });
         }
-        _ => None,
-    });
-    failed.collect()
+    }
+    changes
 }
 
 #[cfg(test)]

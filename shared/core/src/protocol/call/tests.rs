@@ -17,9 +17,9 @@ fn budget() -> TimeBudget {
     TimeBudget {
         key,
         nonce: "n".into(),
-        ends: NOW + Duration::from_secs(60),
+        ends: NOW + Duration::from_mins(1),
         acting_role: "cdkd-exec".into(),
-        in_use_until: NOW + Duration::from_secs(60),
+        in_use_until: NOW + Duration::from_mins(1),
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub fn of(drawing: &Drawing<'_>) -> Self {
+    pub fn new(drawing: &Drawing<'_>) -> Self {
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (from, to, ..) in drawing.lines.keys() {
             reads.entry(*from).or_default().push(*to);
@@ -96,7 +96,7 @@ impl Layout {
     }
 
     /// Returns the places of the boxes with their positions in the drawing.
-    pub fn boxes(&self) -> impl Iterator<Item = (usize, Spot)> {
+    pub(crate) fn boxes(&self) -> impl Iterator<Item = (usize, Spot)> {
         self.spots.iter().filter_map(|(slot, spot)| match slot {
             Slot::Box(at) => Some((*at, *spot)),
             Slot::Lane { .. } => None,
@@ -203,8 +203,8 @@ mod tests {
     #[test]
     fn readers_stand_to_the_right_of_what_they_read_and_nothing_overlaps() {
         let picture = sample();
-        let drawing = Drawing::of(&picture);
-        let layout = Layout::of(&drawing);
+        let drawing = Drawing::new(&picture);
+        let layout = Layout::new(&drawing);
         let spots: BTreeMap<usize, Spot> = layout.boxes().collect();
         let Layout { width, height, .. } = layout;
         for (from, to, ..) in drawing.lines.keys() {

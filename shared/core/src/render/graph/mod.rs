@@ -342,7 +342,7 @@ struct Vertex {
 }
 
 impl Vertex {
-    fn of(key: &RecordKey) -> Self {
+    fn new(key: &RecordKey) -> Self {
         Self { name: key.stack.to_string(), region: key.region.to_string() }
     }
 
@@ -359,7 +359,7 @@ impl Vertex {
 
     fn source(source: &VertexId) -> Self {
         match source {
-            VertexId::Stack(key) => Self::of(key),
+            VertexId::Stack(key) => Self::new(key),
             VertexId::CloudFormation(region) => {
                 Self { name: "CloudFormation".to_owned(), region: region.clone() }
             }
@@ -383,10 +383,10 @@ struct Drawing<'p> {
 }
 
 impl<'p> Drawing<'p> {
-    fn of(picture: &'p Picture) -> Self {
+    fn new(picture: &'p Picture) -> Self {
         let mut places: BTreeMap<Vertex, Option<&StackNode>> = BTreeMap::new();
         for stack in &picture.stacks {
-            places.insert(Vertex::of(&stack.key), Some(stack));
+            places.insert(Vertex::new(&stack.key), Some(stack));
             for read in &stack.reads {
                 places.entry(Vertex::source(&read.source)).or_default();
             }
@@ -394,7 +394,7 @@ impl<'p> Drawing<'p> {
         let positions: BTreeMap<Vertex, usize> = places.keys().cloned().zip(0..).collect();
         let mut lines: BTreeMap<_, Line<'_>> = BTreeMap::new();
         for stack in &picture.stacks {
-            let from = positions.get(&Vertex::of(&stack.key)).copied().unwrap_or_default();
+            let from = positions.get(&Vertex::new(&stack.key)).copied().unwrap_or_default();
             for read in &stack.reads {
                 let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
                 let problem = read.problem();

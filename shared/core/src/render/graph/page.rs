@@ -21,7 +21,7 @@ const SMALLEST_SCALE: f64 = 0.65;
 
 /// Returns the whole page.
 pub(super) fn html(picture: &Picture) -> String {
-    let drawing = Drawing::of(picture);
+    let drawing = Drawing::new(picture);
     let parts = [
         ("{summary}", summary(picture, &drawing)),
         ("{warnings}", warnings(picture)),
@@ -66,7 +66,7 @@ fn svg(drawing: &Drawing<'_>) -> String {
     if drawing.lines.is_empty() {
         return "<p>No stack refers to another.</p>".to_owned();
     }
-    let layout = Layout::of(drawing);
+    let layout = Layout::new(drawing);
     let Layout { width, height, .. } = layout;
     let narrowest = width * SMALLEST_SCALE;
     let mut out = format!(

@@ -8,7 +8,7 @@ use super::{Drawing, Kind, Line, Picture};
 pub(super) fn dot(picture: &Picture) -> String {
     let quoted =
         |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', " "));
-    let drawing = Drawing::of(picture);
+    let drawing = Drawing::new(picture);
     let mut out = String::from(
         "digraph estate {\n  rankdir=RL;\n  node [shape=box, style=rounded, fontname=\"Helvetica\"];\n  edge [fontname=\"Helvetica\", fontsize=10];\n",
     );
@@ -50,7 +50,7 @@ pub(super) fn mermaid(picture: &Picture) -> String {
         out.push('"');
         out
     };
-    let drawing = Drawing::of(picture);
+    let drawing = Drawing::new(picture);
     let mut out = String::from("flowchart RL\n");
     for (index, (place, stack)) in drawing.places.iter().enumerate() {
         let class = match stack {

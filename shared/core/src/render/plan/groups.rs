@@ -22,7 +22,7 @@ pub(super) struct Grouped<'p> {
 
 impl<'p> Grouped<'p> {
     /// Groups the resources, unless `verbose` asks for each by itself.
-    pub fn of(resources: &'p [ResourceView], verbose: bool) -> Self {
+    pub fn new(resources: &'p [ResourceView], verbose: bool) -> Self {
         let groups = if verbose { Vec::new() } else { alike_updates(resources) };
         let ids: BTreeSet<&str> = groups.iter().flatten().map(|resource| resource.id.as_str()).collect();
         // A pending delete may have the same id as an update.

@@ -29,7 +29,7 @@ impl Lines {
     }
 
     /// Adds all of a text after `start`, with further lines at `indent`. A long word stays whole, so that a name can be copied.
-    pub fn add_hanging(&mut self, start: &str, indent: usize, text: &str) {
+    pub(crate) fn add_hanging(&mut self, start: &str, indent: usize, text: &str) {
         let text = one_line(text);
         if let Some(width) = self.width {
             let indent = " ".repeat(indent);
@@ -42,7 +42,7 @@ impl Lines {
     }
 
     /// Adds as much of a text as fits into one line.
-    pub fn add_clipped(&mut self, indent: usize, text: &str) {
+    pub(crate) fn add_clipped(&mut self, indent: usize, text: &str) {
         let line = format!("{:indent$}{}", "", one_line(text));
         self.text.extend([&clipped(&line, self.width.unwrap_or(LONGEST_SAMPLE)), "\n"]);
     }

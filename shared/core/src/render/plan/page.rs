@@ -99,7 +99,7 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
     let mut row = |kind: &str, name: &str, details: &str| {
         let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
     };
-    let Grouped { groups, single } = Grouped::of(&plan.resources, verbose);
+    let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in groups {
         let Some(first) = group.first() else { continue };
         let changes: String = first

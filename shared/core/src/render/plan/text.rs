@@ -59,11 +59,11 @@ impl<'v> ValueLine<'v> {
         Self { sign, name, before, after }
     }
 
-    fn of_difference(difference: &'v Difference) -> Self {
+    fn from_difference(difference: &'v Difference) -> Self {
         Self::new(&difference.path, difference.before.as_ref(), difference.after.as_ref())
     }
 
-    fn of_output(output: &'v OutputView) -> Self {
+    fn from_output(output: &'v OutputView) -> Self {
         Self::new(&output.name, output.before.as_ref(), output.after.as_ref())
     }
 }
@@ -200,7 +200,7 @@ pub(super) fn details(plan: &StackView, verbose: bool) -> String {
 
 fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
     let mut nested = "";
-    let Grouped { groups, single } = Grouped::of(&plan.resources, verbose);
+    let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in &groups {
         add_group(out, group);
     }
@@ -219,12 +219,12 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
         out.add(2, &moved);
     }
     section(out, "settings", plan.settings.iter(), |out, setting| {
-        value(out, 4, ValueLine::of_difference(setting));
+        value(out, 4, ValueLine::from_difference(setting));
     });
     let outputs = plan.outputs.iter().filter(|output| verbose || !repeats_export(output));
     section(out, "outputs", outputs, |out, output| match automatic_output_in_words(output) {
         Some(words) if !verbose => out.add(4, &words),
-        _ => value(out, 4, ValueLine::of_output(output)),
+        _ => value(out, 4, ValueLine::from_output(output)),
     });
     section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
         Some(words) if !verbose => out.add(4, &words),
@@ -250,7 +250,7 @@ fn add_group(out: &mut Lines, group: &[&ResourceView]) {
             value(
                 out,
                 6,
-                ValueLine { name: without_position(property), ..ValueLine::of_difference(property) },
+                ValueLine { name: without_position(property), ..ValueLine::from_difference(property) },
             );
         }
     }
@@ -286,7 +286,7 @@ fn export(out: &mut Lines, export: &ExportView, plan: &StackView) {
         ExportChange::Change => '~',
         ExportChange::Withdraw => '-',
     };
-    value(out, 4, ValueLine { sign, ..ValueLine::of_output(&export.output) });
+    value(out, 4, ValueLine { sign, ..ValueLine::from_output(&export.output) });
     if let Some(id) = &export.because {
         out.add(8, &format!("its value refers to {}, which is deleted or replaced", name_of(plan, id)));
     }
@@ -325,7 +325,7 @@ fn one(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
             if !verbose && is_new_code(property) {
                 out.add(indent, "~ new code");
             } else {
-                value(out, indent, ValueLine::of_difference(property));
+                value(out, indent, ValueLine::from_difference(property));
             }
         }
         return;

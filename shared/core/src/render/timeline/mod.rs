@@ -16,7 +16,7 @@ use crate::schedule::reachable;
 /// Returns the page for a run, or `None` if the run did nothing to any resource. `levels` has the stacks of
 /// the run, as its configuration orders them, or nothing if that is not known.
 pub fn page(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Option<String> {
-    let timeline = Timeline::of(result, levels);
+    let timeline = Timeline::new(result, levels);
     (!timeline.bars.is_empty()).then(|| page::html(result, &timeline))
 }
 
@@ -43,7 +43,7 @@ impl Bar<'_> {
 }
 
 impl<'r> Timeline<'r> {
-    fn of(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
+    fn new(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
         let mut bars = Vec::new();
         for (stack, of_stack) in result.stacks.iter().enumerate() {
             let done = of_stack.steps.iter().flatten().map(|step| (step, false));
@@ -235,7 +235,7 @@ mod tests {
                 report.2.steps.push(step(Work::Create, id, "T", started, milliseconds, waited_for));
             }
             let (result, levels) = result(levels, reports.into());
-            let timeline = Timeline::of(&result, &levels);
+            let timeline = Timeline::new(&result, &levels);
             let path = timeline.critical_path.iter().map(|at| timeline.bars[*at].step.logical_id.as_str());
             assert_eq!(path.collect::<Vec<_>>().join(" "), expected, "{steps}");
         }

@@ -209,7 +209,7 @@ pub fn how_to_undo(stacks: &str, region: &str) -> String {
 }
 
 /// Returns the warning about a resource that somebody has deleted.
-pub fn warning_of_missing(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> String {
+pub(crate) fn warning_of_missing(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> String {
     format!("`{id}` ({type_name}) does not exist any more as `{physical_id}`; the next deploy creates it")
 }
 

@@ -75,8 +75,8 @@ impl DeploySummary {
     /// Returns the summary of a run, unless its plan changes nothing.
     ///
     /// # Errors
-    /// Returns the errors of [`StoredEntry::of`].
-    pub fn of(plan: &RunPlan<'_>) -> Result<Option<(LogKey, Self)>> {
+    /// Returns the errors of [`StoredEntry::for_turn`].
+    pub fn from_plan(plan: &RunPlan<'_>) -> Result<Option<(LogKey, Self)>> {
         let task = plan.config.deploy()?;
         let places: BTreeMap<RecordKey, &StackOfLevel> =
             plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
@@ -155,13 +155,13 @@ impl DeploySummary {
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
         let read = match run.owner {
             Some(_) => format::read(body),
-            None => format::read(body).map(|entry| Self::of_entry(run, entry)),
+            None => format::read(body).map(|entry| Self::from_entry(run, entry)),
         };
         read.map_err(|why| why.into_error(&format!("`{}`", run.place), "go back to another deploy"))
     }
 
     /// Puts the summary of a run together that is only in the histories.
-    fn of_entry(run: &LoggedRun, entry: Entry) -> Self {
+    fn from_entry(run: &LoggedRun, entry: Entry) -> Self {
         let listed: BTreeSet<RecordKey> = entry.keys().collect();
         let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
         let stack = |place: StackOfLevel| LoggedStack {
@@ -223,6 +223,6 @@ impl DeploySummary {
 
 /// Returns the stacks on which a record depends without reading from them.
 pub fn dependencies(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
-    let edges = Edge::of(key, &Reads::of(record).unwrap_or_default());
+    let edges = Edge::from_reads(key, &Reads::of(record).unwrap_or_default());
     edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order).map(|edge| edge.producer).collect()
 }

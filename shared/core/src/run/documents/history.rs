@@ -160,7 +160,11 @@ impl StoredEntry {
     ///
     /// # Errors
     /// Returns the errors of that function.
-    pub fn of(config: &RunConfig, stack: &UnplannedStack, plan: &Plan) -> Result<Option<(EntryKey, Self)>> {
+    pub fn for_turn(
+        config: &RunConfig,
+        stack: &UnplannedStack,
+        plan: &Plan,
+    ) -> Result<Option<(EntryKey, Self)>> {
         if !Self::is_needed(stack, plan)? {
             return Ok(None);
         }

@@ -96,7 +96,7 @@ impl Progress {
             .map(|(address, needs)| WaitingStep {
                 address: address.without_number(),
                 type_name: type_name(address),
-                waits_for: needs.into_iter().map(|need| need.without_number()).collect(),
+                waits_for: needs.into_iter().map(crate::address::ResourceAddress::without_number).collect(),
             })
             .collect();
         let left = running.len() + waiting.len();

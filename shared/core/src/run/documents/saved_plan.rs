@@ -233,7 +233,7 @@ impl Basis {
 }
 
 /// Refuses a deploy whose stacks are not as they were when the plan was approved.
-pub fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey, Basis)]) -> Result<()> {
+pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey, Basis)]) -> Result<()> {
     if approved.len() != now.len() {
         return Err(outdated("the run has other stacks now"));
     }

@@ -223,7 +223,7 @@ impl Mover {
             } else {
                 None
             };
-            let capture = plan.zip(Capture::of(state, &new.needs));
+            let capture = plan.zip(Capture::for_snapshot(state, &new.needs));
             match capture.and_then(|(plan, capture)| capture.freshness(state, &target.record, &plan.applies))
             {
                 Some(Freshness::Current) => true,

@@ -109,7 +109,7 @@ impl Mapping {
     }
 
     /// Whether the mapping only takes single resources out of a stack, and all of them into these stacks.
-    pub fn only_takes_parts(&self, stack: &StackName, into: &BTreeSet<&StackName>) -> bool {
+    pub(crate) fn only_takes_parts(&self, stack: &StackName, into: &BTreeSet<&StackName>) -> bool {
         let mut entries = self.own.iter().filter(|entry| entry.from.stack == *stack);
         entries.all(|entry| !entry.renames_stack() && into.contains(&entry.to.stack))
     }

@@ -23,7 +23,8 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-pub use self::equal::{Ambiguity, Newcomer};
+pub use self::equal::Ambiguity;
+pub use self::equal::Newcomer;
 use self::mapping::Mapping;
 pub use self::undone::taken_back;
 pub use self::unmade::UnmadeEntries;
@@ -134,7 +135,7 @@ fn refused(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
 }
 
 /// Returns the error for a resource that would be created again while its move to another stack is not finished.
-pub fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> Error {
+pub(crate) fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> Error {
     let message = format!("`{from}` cannot be created, because its move to `{to}` is not finished");
     let hint = format!(
         "deploy `{}` and `{}` in one run, with only one of the two resources in the app; the other can be added afterwards",
@@ -168,7 +169,7 @@ impl Moves {
     }
 
     /// Returns all refusals, once the stacks are planned.
-    pub fn refusals_of<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
+    pub(crate) fn refusals_of<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
         let replaced =
             plans.clone().flat_map(|plan| self.decided.iter().filter_map(|moved| moved.check(plan).err()));
         let doubtful = plans.flat_map(|plan| self.unmade.check(plan));

@@ -281,7 +281,7 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
         if let Some(code) = captured {
             let mut state = stack.record.resource("V1").unwrap();
             let earlier = self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record;
-            Capture::of(&state, &[]).unwrap().note(&mut state, &earlier, &|_| true);
+            Capture::for_snapshot(&state, &[]).unwrap().note(&mut state, &earlier, &|_| true);
             stack.record.put_resource(&"V1".into(), state);
         }
         outcome(&mut [stack], moves)

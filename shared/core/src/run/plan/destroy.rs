@@ -29,7 +29,7 @@ impl<'c> RunPlan<'c> {
     ///
     /// # Errors
     /// Returns the errors of [`stack_plan::destroy`].
-    pub fn of_destroy(
+    pub fn for_destroy(
         config: &'c RunConfig,
         rules: &Rules,
         account: &Account,
@@ -42,7 +42,7 @@ impl<'c> RunPlan<'c> {
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
         let moves = Moves { decided: taken_back(&records, &retained), ..Moves::default() };
         let rules = if rules.concern(&config.stacks()) { rules } else { &Rules::default() };
-        Ok(Self::new(config, Guards::of_destroy(task, rules), stacks, moves, &FormerProducers::new()))
+        Ok(Self::new(config, Guards::for_destroy(task, rules), stacks, moves, &FormerProducers::new()))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::references::imports::Reads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
 use crate::run::plan::outlook::{destinations, former_stacks};
-use crate::run::steps::watch::AlarmProblem;
+use crate::run::steps::alarm_monitoring::AlarmProblem;
 use crate::state::Record;
 use crate::state::lock::Lock;
 use crate::timestamp::Timestamp;
@@ -150,7 +150,8 @@ impl StackPlan {
         let values = imports.exports.values().chain(imports.outputs.values());
         let mut producers: BTreeSet<_> = values.map(|value| lock_of(&value.producer)).collect();
         for reads in self.records().into_iter().filter_map(|(_, record)| Reads::of(record).ok()) {
-            let edges = Edge::of(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);
+            let edges =
+                Edge::from_reads(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);
             producers.extend(edges.map(|edge| edge.producer));
         }
         producers

@@ -34,7 +34,7 @@ impl PlanFeedback {
         let before = self.clone();
         let stranded = plan.left_alone.iter().filter(|(key, _)| plan.moves.involve(key));
         self.stranded.extend(stranded.map(|(key, warning)| (key.clone(), warning.clone())));
-        self.parameters = WrittenParameters::of(plan);
+        self.parameters = WrittenParameters::from_plan(plan);
         plan.left_alone.extend(self.stranded.clone());
         *self != before
     }

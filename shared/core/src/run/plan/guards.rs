@@ -44,7 +44,7 @@ pub enum ApprovedPlan {
 
 impl Guards {
     /// Returns the guards that the input of a deploy asks for.
-    pub fn of_input(input: &DeployInput) -> Self {
+    pub fn from_input(input: &DeployInput) -> Self {
         let allowed = input.allow_data_loss.clone();
         let refuses_loss = input.options.on_data_loss == OnDataLoss::Refuse || !allowed.is_empty();
         Self {
@@ -55,7 +55,7 @@ impl Guards {
         }
     }
 
-    pub fn of_destroy(task: &DestroyTask, rules: &Rules) -> Self {
+    pub fn for_destroy(task: &DestroyTask, rules: &Rules) -> Self {
         let allowed = task.conditions.allow_data_loss.clone();
         Self {
             data: DataGuard { refuses_loss: !allowed.is_empty(), allowed },
@@ -84,7 +84,7 @@ impl Guards {
     }
 
     /// Whether a person or a function may look at the plan before it is carried out.
-    pub fn need_views(&self) -> bool {
+    pub(crate) fn need_views(&self) -> bool {
         self.approval != Approval::Never || self.rules != Rules::default() || self.triggers.is_some()
     }
 }

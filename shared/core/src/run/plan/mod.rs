@@ -1,6 +1,6 @@
 //! The plan of a whole run: its stacks, why each is there, their steps, and the edges between them.
 //!
-//! [`RunPlanner`] makes that of a deploy, and [`RunPlan::of_destroy`] that of a destroy. [`judge`] returns all that speaks against it.
+//! [`RunPlanner`] makes that of a deploy, and [`RunPlan::for_destroy`] that of a destroy. [`judge`] returns all that speaks against it.
 //! A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ only in what they do with the verdict. Everything
 //! that people and the review function see is made from [`RunPlan::views`].
 
@@ -36,15 +36,17 @@ pub use self::consumers::check_destroy;
 pub use self::dependents::Users;
 pub use self::destroy::FoundStack;
 pub use self::dry_run::Objections;
-pub use self::external_state::{ExternalState, Prediction, RequiredReads, Timing};
+pub use self::external_state::RequiredReads;
+pub use self::external_state::{ExternalState, Prediction, Timing};
 pub use self::feedback::PlanFeedback;
-pub use self::guards::{ApprovedPlan, DataGuard, Guards};
+pub use self::guards::DataGuard;
+pub use self::guards::{ApprovedPlan, Guards};
 pub use self::judge::{Refusal, Verdict, judge, judge_owners};
 pub use self::names::{Paths, mark_recreated, qualified_names};
 pub use self::owners::DoomedResource;
 pub use self::planner::RunPlanner;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
-pub use self::successors::FormerProducers;
+pub(crate) use self::successors::FormerProducers;
 use super::documents::config::RunConfig;
 use super::documents::saved_plan::Basis;
 use super::moves::Moves;
@@ -232,10 +234,13 @@ impl StackPlan {
     fn edges(&self) -> BTreeSet<Edge> {
         let mut edges = BTreeSet::new();
         for (path, record) in self.records() {
-            edges.extend(Edge::of(&path.record_key(self.key()), &Reads::of(record).unwrap_or_default()));
+            edges.extend(Edge::from_reads(
+                &path.record_key(self.key()),
+                &Reads::of(record).unwrap_or_default(),
+            ));
         }
         for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {
-            edges.extend(Edge::of(self.key(), &part.reads));
+            edges.extend(Edge::from_reads(self.key(), &part.reads));
         }
         // The values that are not known yet are not among those reads.
         let later =

@@ -29,7 +29,7 @@ impl Names<'_> {
             || self.paths.get(address).is_some_and(|path| path == name)
     }
 
-    pub fn qualified(&self, address: &ResourceAddress) -> String {
+    pub(crate) fn qualified(&self, address: &ResourceAddress) -> String {
         format!("{}.{address}", self.key.stack)
     }
 }

@@ -34,7 +34,7 @@ pub struct Resource {
 }
 
 /// Returns the stacks from which resources have come in moves that are not finished.
-pub fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
+pub(crate) fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     let names = record.arrived_resources().filter_map(|id| record.view(id)?.former_stack());
     names.map(|name| RecordKey::new(name, key.region.clone())).collect()
 }
@@ -45,7 +45,7 @@ pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
 }
 
 /// Refuses to destroy a stack with a resource that its former stack, which stays, has not let go of and may still use.
-pub fn unfinished_move(
+pub(crate) fn unfinished_move(
     key: &RecordKey,
     record: &Record,
     former: &RecordKey,
@@ -63,7 +63,7 @@ pub fn unfinished_move(
 
 /// Refuses to destroy the source stack of a move until the destination has been deployed. Until then, the moved resource may depend
 /// on resources of the source.
-pub fn unfinished_departure(
+pub(crate) fn unfinished_departure(
     key: &RecordKey,
     record: &Record,
     new: &RecordKey,

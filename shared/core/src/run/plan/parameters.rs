@@ -17,7 +17,7 @@ pub(super) struct WrittenParameters(BTreeMap<RecordKey, BTreeMap<Lookup, Option<
 
 impl WrittenParameters {
     /// Returns the parameters that the steps of a plan write, and that later stacks of it look up.
-    pub fn of(plan: &RunPlan<'_>) -> Self {
+    pub fn from_plan(plan: &RunPlan<'_>) -> Self {
         let mut written = Self::default();
         for writer in &plan.stacks {
             let values: BTreeMap<_, _> =

@@ -152,7 +152,7 @@ impl<'c> RunPlanner<'c> {
 
 impl<'c> RunPlan<'c> {
     /// Returns the plan of a run with a single stack that has not been prepared. It has neither moves nor guards.
-    pub fn of_one(config: &'c RunConfig, deployment: Deployment) -> Self {
+    pub fn for_single_stack(config: &'c RunConfig, deployment: Deployment) -> Self {
         let dropped = deployment.planned.dropped();
         let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
         Self {

@@ -107,7 +107,7 @@ impl RunPlan<'_> {
                 .filter(|(address, state)| has_sources(state.type_name()) && stays(address))
             {
                 let needs = state.dependency_list();
-                let Some(capture) = Capture::of(state, &needs) else { continue };
+                let Some(capture) = Capture::for_snapshot(state, &needs) else { continue };
                 for owner in updating.iter().filter(|owner| owner.key().region == stack.key().region) {
                     for (source, _) in capture.sources(owner.record()) {
                         let step = owner.plan().applies.iter().filter(updates).find(|step| step.id == source);

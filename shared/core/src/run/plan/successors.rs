@@ -20,7 +20,7 @@ use crate::stack_plan::{Operation, Step};
 use crate::state::{Origin, Record, ResourceState};
 
 /// The records of the stacks outside of a run from which its stacks stop to read a value.
-pub type FormerProducers = BTreeMap<RecordKey, Record>;
+pub(crate) type FormerProducers = BTreeMap<RecordKey, Record>;
 
 /// A store that the app has not used yet.
 struct NewStore {
@@ -131,7 +131,7 @@ impl Deployment {
             ending.imports.retain(|import| !part.reads.imports.contains(import));
             ending.output_reads.retain(|read| !part.reads.output_reads.contains(read));
         }
-        Edge::of(self.stack.key(), &ending).into_iter().map(|edge| edge.producer).collect()
+        Edge::from_reads(self.stack.key(), &ending).into_iter().map(|edge| edge.producer).collect()
     }
 }
 

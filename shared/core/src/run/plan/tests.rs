@@ -14,9 +14,9 @@ use crate::references::readers::tests::{extract, reading};
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, StackOfLevel, Task};
 use crate::run::moves::{Mover, changes, taken_back};
 use crate::run::stack::{BoundStack, StackInputs};
+use crate::run::steps::alarm_monitoring::AlarmProblem;
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
 use crate::run::steps::rules::Rules;
-use crate::run::steps::watch::AlarmProblem;
 use crate::run::{Run, RunOperation};
 use crate::stack_plan::Operation;
 use crate::stack_plan::view::ReaderEffect;
@@ -524,7 +524,7 @@ fn destroy_plan<'c>(config: &'c RunConfig, records: &[(&str, &Record)]) -> RunPl
         paths: Paths::new(),
         open_calls: Vec::new(),
     };
-    RunPlan::of_destroy(config, &Rules::default(), &account(), records.iter().map(found).collect()).unwrap()
+    RunPlan::for_destroy(config, &Rules::default(), &account(), records.iter().map(found).collect()).unwrap()
 }
 
 #[test]

@@ -47,7 +47,7 @@ impl Position {
     }
 
     /// Reads the key of a document. Returns `None` for keys below another prefix that begins with this one.
-    pub fn of_key(key: &str, prefix: &str) -> Option<Self> {
+    pub fn from_key(key: &str, prefix: &str) -> Option<Self> {
         let (started, document) = key.strip_prefix(&Self::folder(prefix))?.split_once('/')?;
         let execution = document.strip_suffix(".json").filter(|execution| !execution.contains('/'))?;
         Some(Self { started: Timestamp::from_millis(started.parse().ok()?), execution: execution.to_owned() })
@@ -436,10 +436,10 @@ mod tests {
         let arn = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:nightly-7";
         let key = place(NOW, arn).key("team/a");
         assert_eq!(key, format!("cdkd-line/team/a/001796070352000/{arn}.json"));
-        assert_eq!(Position::of_key(&key, "team/a"), Some(place(NOW, arn)));
+        assert_eq!(Position::from_key(&key, "team/a"), Some(place(NOW, arn)));
         for (key, prefix) in [(key.as_str(), "team"), (key.as_str(), "cdkd"), ("cdkd-line/cdkd/1/e", "cdkd")]
         {
-            assert_eq!(Position::of_key(key, prefix), None, "{key} {prefix}");
+            assert_eq!(Position::from_key(key, prefix), None, "{key} {prefix}");
         }
         let mut places = [place(10, "a"), place(9, "b"), place(9, "a")];
         places.sort();

@@ -14,8 +14,8 @@ use super::order::id;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::run::documents::config::StackOfLevel;
+use crate::run::steps::alarm_monitoring::Interrupted;
 use crate::run::steps::finish::{Outcome, StackSummary};
-use crate::run::steps::watch::Interrupted;
 use crate::run::{Document as _, StackRef, document};
 
 /// The most stacks of a run, and of one that takes them over from CloudFormation.
@@ -140,7 +140,7 @@ struct Locked {
 impl WaveQueue {
     /// Returns the queue for a response that has the `levels` of a run, if the run needs one. A run that only publishes has no
     /// steps for single stacks, so their number does not matter.
-    pub fn of_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
+    pub fn from_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
         let Some(levels) = response.get("levels") else { return Ok(None) };
         let count = levels.as_array().into_iter().flatten().filter_map(Value::as_array).map(Vec::len).sum();
         check_size(count, MOST_STACKS)?;
@@ -379,7 +379,7 @@ mod tests {
             json!([{ "stack": name(&at), "region": "us-east-1", "needs": needs }])
         };
         let levels: Value = needs.iter().enumerate().map(stack).collect();
-        WaveQueue::of_response("e", &json!({ "levels": levels }), 1).unwrap().unwrap()
+        WaveQueue::from_response("e", &json!({ "levels": levels }), 1).unwrap().unwrap()
     }
 
     /// Goes through all waves, and returns them as text. `end` says how a stack ends.
@@ -488,10 +488,10 @@ mod tests {
     #[test]
     fn a_small_run_has_no_queue_and_too_large_a_one_is_refused() {
         let response = |count: usize| json!({ "levels": [vec![json!({ "stack": "A", "region": "us-east-1", "needs": [] }); count]] });
-        assert_eq!(WaveQueue::of_response("e", &response(100), STACKS_PER_WAVE).unwrap(), None);
-        assert!(WaveQueue::of_response("e", &response(101), STACKS_PER_WAVE).unwrap().is_some());
+        assert_eq!(WaveQueue::from_response("e", &response(100), STACKS_PER_WAVE).unwrap(), None);
+        assert!(WaveQueue::from_response("e", &response(101), STACKS_PER_WAVE).unwrap().is_some());
         assert_eq!(
-            WaveQueue::of_response("e", &response(1001), STACKS_PER_WAVE).unwrap_err().code(),
+            WaveQueue::from_response("e", &response(1001), STACKS_PER_WAVE).unwrap_err().code(),
             Code::InvalidInput
         );
     }

@@ -261,7 +261,7 @@ impl<'p> Past<'p> {
             };
             let mut state = (**state).clone();
             // A resource that has remained in an adopted stack of CloudFormation leaves that stack when it is retained.
-            if Address::of(&state).is_some() {
+            if Address::from_state(&state).is_some() {
                 state.leave_stack();
             }
             retained.insert(id.clone(), state);

@@ -26,7 +26,7 @@ const IN_FLIGHT: usize = 8;
 const NAMED: usize = 5;
 
 /// A run with its summary.
-pub type ReadRun<'l> = (&'l LoggedRun, DeploySummary);
+pub(crate) type ReadRun<'l> = (&'l LoggedRun, DeploySummary);
 
 impl Log {
     /// Finds the run that an input names, and the rollback point before or after it.

@@ -58,7 +58,7 @@ impl Member {
     }
 
     /// Creates a member that is deployed again as it is.
-    pub fn repeating(key: &RecordKey, record: &Record, revision: &Revision) -> Self {
+    pub(crate) fn repeating(key: &RecordKey, record: &Record, revision: &Revision) -> Self {
         Self {
             app: revision.app.clone(),
             assets: revision.assets.clone(),

@@ -31,10 +31,12 @@ pub enum UnfinishedState {
 impl UnfinishedState {
     /// Reads the state of the stack from the error that ended its deploy. A run that lost the lock cannot
     /// know it.
-    pub fn of_error(error: &Error) -> Self {
-        let outcome = error.details().get("outcome").and_then(Value::as_str);
-        match outcome {
-            _ if error.code() == Code::LockLostError => Self::Failed,
+    pub fn from_error(error: &Error) -> Self {
+        if error.code() == Code::LockLostError {
+            return Self::Failed;
+        }
+
+        match error.details().get("outcome").and_then(Value::as_str) {
             Some("rolledBack") => Self::RolledBack,
             Some("notStarted") => Self::NotStarted,
             Some("deletesPending") => Self::DeletesPending,
@@ -63,8 +65,8 @@ pub enum Keep {
     /// Only the changes in the journal, because the stack was not started.
     Journal,
     /// The changes in the journal. The export names that this run has claimed are given up.
-    Truth,
-    /// The same as `Truth`, and the state in which the attempt left the stack.
+    JournalWithoutClaims,
+    /// The same, and the state in which the attempt left the stack.
     Attempt(UnfinishedState),
 }
 
@@ -72,13 +74,14 @@ impl Keep {
     /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was `started`
     /// does not count as a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
-        let left = UnfinishedState::of_error(error);
+        let left = UnfinishedState::from_error(error);
         if left == UnfinishedState::NotStarted {
             return Self::Attempt(UnfinishedState::RolledBack);
         }
+
         let is_refused =
             matches!(error.kind(), Kind::Input | Kind::Refused) && left == UnfinishedState::Failed;
-        if is_refused && !started { Self::Truth } else { Self::Attempt(left) }
+        if is_refused && !started { Self::JournalWithoutClaims } else { Self::Attempt(left) }
     }
 }
 
@@ -101,18 +104,21 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         details["stack"] == key.stack.as_str()
             && (details["region"].is_null() || details["region"] == key.region.as_str())
     };
-    let summary = |part: &StackProgress| match &part.ended {
-        Some(summary) => (summary.clone(), Keep::Truth),
-        None if named(&part.key) || parts.len() == 1 => {
-            let outcome = UnfinishedState::of_error(error).outcome();
+
+    let mut summaries = Vec::new();
+    for part in parts {
+        summaries.push(if let Some(summary) = &part.ended {
+            (summary.clone(), Keep::JournalWithoutClaims)
+        } else if named(&part.key) || parts.len() == 1 {
+            let outcome = UnfinishedState::from_error(error).outcome();
             (StackSummary::new(&part.key, outcome), Keep::after_error(error, part.started))
-        }
-        None if part.started => {
+        } else if part.started {
             (StackSummary::new(&part.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
-        }
-        None => (StackSummary::new(&part.key, Outcome::NotStarted), Keep::Truth),
-    };
-    parts.iter().map(summary).collect()
+        } else {
+            (StackSummary::new(&part.key, Outcome::NotStarted), Keep::JournalWithoutClaims)
+        });
+    }
+    summaries
 }
 
 /// Returns the changes that remove nested stacks from the record if a run has begun them but created nothing in
@@ -146,10 +152,12 @@ pub fn close_unfinished(
     open: &[Open],
 ) -> ClosedStack {
     let mut exports_again = false;
+
     // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
     let is_as_before = !records.record.has_unfinished_moves()
         && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
+
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
@@ -159,10 +167,13 @@ pub fn close_unfinished(
             }
         }
     }
+
     let record = &mut records.record;
     if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
         record.set_staged(begun.is_staged);
     }
+
+    // A stack whose deletes are pending counts as deployed, and one that is rolled back has no failed attempt.
     match (left, record.deploy()) {
         (Some(UnfinishedState::DeletesPending), Some(deploy)) => {
             record.set_deploy(&Deploy { deployed: true, ..deploy });
@@ -172,6 +183,7 @@ pub fn close_unfinished(
         }
         _ => {}
     }
+
     ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && open.is_empty() }
 }
 
@@ -202,11 +214,11 @@ mod tests {
             (Error::new(Code::LockLostError, "m").detail("outcome", "rolledBack"), UnfinishedState::Failed),
         ];
         for (error, left) in table {
-            assert_eq!(UnfinishedState::of_error(&error), left, "{error}");
+            assert_eq!(UnfinishedState::from_error(&error), left, "{error}");
         }
         for left in [UnfinishedState::RolledBack, UnfinishedState::DeletesPending, UnfinishedState::Failed] {
             assert_eq!(
-                (json!(left.outcome()), UnfinishedState::of_error(&failure(left.name()))),
+                (json!(left.outcome()), UnfinishedState::from_error(&failure(left.name()))),
                 (json!(left.name()), left)
             );
         }

@@ -169,7 +169,7 @@ pub fn is_raised(error: &Error) -> bool {
 
 /// What the other steps do after one has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OtherSteps {
+pub(crate) enum OtherSteps {
     /// Those that run come to their end, and no other one starts.
     Stop,
     /// Only those that need the failed one do not start. If there was no time to start all others, the next invocation does so, and
@@ -185,7 +185,7 @@ const REPORTED: usize = 50;
 
 /// Returns the error with which an invocation reports its failed steps: the first one, or all of them if the
 /// other steps went on. There is none yet if the next invocation tries them again.
-pub fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
+pub(crate) fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
     let raised = errors.iter().find(|error| is_raised(error));
     if let Some(raised) = raised {
         return Err(raised.clone());

@@ -1,6 +1,7 @@
 //! The decisions of the steps of a run, in a file for each action of a function.
 
 pub mod abort;
+pub mod alarm_monitoring;
 pub mod apply;
 pub mod begin;
 pub mod clean_up;
@@ -14,4 +15,3 @@ pub mod rewrite;
 pub mod rules;
 pub mod stage;
 pub mod turn;
-pub mod watch;

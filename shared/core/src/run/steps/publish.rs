@@ -36,18 +36,18 @@ pub struct Evaluation {
     pub stacks: BTreeMap<StackPath, StackEvaluation>,
     /// Whether there are resources on record that the template no longer has, or pending deletes.
     pub left_over: bool,
-    /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
+    /// The addresses of these resources, of the nested stacks around them, and of all that they were built on.
     leftovers: BTreeSet<ResourceAddress>,
     /// The same for the snapshots that still show an earlier state of their sources, with the values that these had then.
     captured: BTreeSet<ResourceAddress>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
-    /// What becomes [`Deploy::left_over`].
+    /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`].
     unwanted: Vec<String>,
-    /// What becomes [`Deploy::resources`].
+    /// The fingerprint of each resource that the template has, as the record lists them in [`Deploy::resources`].
     resources: ResourceIdentities,
     /// Whether the run is a rollback.
-    goes_back: bool,
+    is_rollback: bool,
     /// What the stack is deployed from. It has to be stored before the records are.
     pub revision: Option<EncodedRevision>,
 }
@@ -63,19 +63,27 @@ pub struct StackEvaluation {
 }
 
 impl Evaluation {
-    /// Combines the results. `wanted` says whether the template has the resource with an id.
+    /// Combines the results. `wanted` says whether the template has the resource with an address.
     pub fn new(
         stacks: BTreeMap<StackPath, StackEvaluation>,
         record: &Record,
         wanted: impl Fn(&ResourceAddress) -> bool,
     ) -> Self {
-        let left = record.resource_states().filter(|(id, _)| !wanted(id)).chain(record.pending_resources());
-        let first = left.flat_map(|(id, state)| state.depends_on().chain([id])).cloned();
-        let leftovers = with_sources(record, first);
+        let unwanted_states = record.resource_states().filter(|(address, _)| !wanted(address));
+        let mut leftovers = Vec::new();
+        for (address, state) in unwanted_states.chain(record.pending_resources()) {
+            leftovers.extend(state.depends_on().cloned());
+            leftovers.push(address.clone());
+        }
+        let leftovers = with_sources(record, leftovers);
         let captured = with_sources(record, snapshots::outdated(record).cloned());
-        let pending = record.pending_resources().map(|(id, _)| id.all_pending_deletes());
-        let unwanted =
-            record.addresses().filter(|id| !wanted(id)).cloned().chain(pending).map(String::from).collect();
+
+        let mut unwanted: Vec<String> =
+            record.addresses().filter(|address| !wanted(address)).map(String::from).collect();
+        for (address, _) in record.pending_resources() {
+            unwanted.push(address.all_pending_deletes().into());
+        }
+
         Self {
             stacks,
             left_over: !leftovers.is_empty(),
@@ -84,7 +92,7 @@ impl Evaluation {
             adopted: BTreeSet::new(),
             unwanted,
             resources: resource_identities(record, wanted),
-            goes_back: false,
+            is_rollback: false,
             revision: None,
         }
     }
@@ -94,7 +102,7 @@ impl Evaluation {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`] and [`exports::publish`].
-    pub fn of(
+    pub fn evaluate(
         plan: &Plan,
         bound: &BoundStack,
         tree: &StackTree<'_>,
@@ -102,44 +110,47 @@ impl Evaluation {
         stack_id: &str,
     ) -> Result<Self> {
         let known = ValueSources { resources: &Recorded(record), imports: &plan.imports };
+        let config = &bound.inputs.config;
+
         let mut stacks = BTreeMap::new();
         for (path, stack) in tree.stacks() {
-            let root = path.is_root();
-            let config = root.then_some(&bound.inputs.config);
-            let deploy = Deploy {
-                stack_id: if root { stack_id_of(record, stack_id) } else { stack.pseudo.stack_id.clone() },
+            let mut deploy = Deploy {
+                stack_id: stack.pseudo.stack_id.clone(),
                 parameters: tree.parameters(path, known)?.stored(),
                 tags: tree.tags(path, known)?,
-                termination_protection: root && bound.inputs.config.termination_protection,
-                notification_arns: config.map(|config| config.notification_arns.clone()).unwrap_or_default(),
-                role: if root { bound.inputs.config.role.clone() } else { None },
-                is_dissolving: root && bound.inputs.config.reason.leaves(),
-                app: config.and_then(|config| config.app.clone()),
-                rollback_triggers: config.and_then(|config| config.rollback_triggers(record)),
-                expires_at: config.and_then(|config| config.expires_at(record)).map(Timestamp::as_millis),
                 ..Deploy::default()
             };
+
             let reads = tree.reads(path, ValueSources::nothing())?;
-            let outputs = tree.outputs(path, known)?;
-            let origins =
-                Tracer { tree, record, imports: &plan.imports }.origins(path, &exports::listing(&outputs));
             let mut reads = plan.imports.of(&reads, &stack.pseudo.account);
-            if root {
-                reads.depends_on = plan.imports.unread(&bound.inputs.config.depends_on);
+
+            // Only the record of the root has the settings of the stack, and its place in the order of the app.
+            if path.is_root() {
+                deploy.stack_id = stack_id_of(record, stack_id);
+                deploy.termination_protection = config.termination_protection;
+                deploy.notification_arns.clone_from(&config.notification_arns);
+                deploy.role.clone_from(&config.role);
+                deploy.is_dissolving = config.reason.leaves();
+                deploy.app.clone_from(&config.app);
+                deploy.rollback_triggers = config.rollback_triggers(record);
+                deploy.expires_at = config.expires_at(record).map(Timestamp::as_millis);
+                reads.depends_on = plan.imports.unread(&config.depends_on);
             }
-            let evaluated = StackEvaluation {
-                published: Published { origins, ..exports::publish(&outputs)? },
-                reads,
-                deploy,
-            };
-            stacks.insert(path.to_owned(), evaluated);
+
+            let outputs = tree.outputs(path, known)?;
+            let tracer = Tracer { tree, record, imports: &plan.imports };
+            let origins = tracer.origins(path, &exports::listing(&outputs));
+            let published = Published { origins, ..exports::publish(&outputs)? };
+
+            stacks.insert(path.to_owned(), StackEvaluation { published, reads, deploy });
         }
+
         let adopted =
             bound.inputs.config.existing.keys().filter_map(|id| record.view(id)).map(fingerprint).collect();
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
         Ok(Self {
             adopted,
-            goes_back: bound.inputs.config.restoration.is_some(),
+            is_rollback: bound.inputs.config.restoration.is_some(),
             revision: Some(revision.encode()),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
         })
@@ -152,10 +163,13 @@ impl Evaluation {
         records: &StackRecords,
         earlier: Option<&Digest>,
     ) -> Option<&EncodedRevision> {
-        self.revision.as_ref().filter(|revision| {
-            let is_lost = earlier == Some(&revision.digest) && plan.stored_templates.is_empty();
-            is_lost || records.revision().as_ref() != Some(&revision.digest)
-        })
+        let revision = self.revision.as_ref()?;
+        let is_on_record = records.revision().as_ref() == Some(&revision.digest);
+
+        // The record names this revision, but the plan has not found its document.
+        let is_lost = earlier == Some(&revision.digest) && plan.stored_templates.is_empty();
+
+        if is_on_record && !is_lost { None } else { Some(revision) }
     }
 
     /// Returns the warnings about the outputs.
@@ -178,7 +192,7 @@ fn with_sources(
 
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
 pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation) {
-    if evaluation.goes_back {
+    if evaluation.is_rollback {
         retain_spared(&mut records.record, plan);
     }
     record_outputs(records, plan, evaluation, &plan.coordination.exports_kept_until_clean_up);
@@ -190,6 +204,7 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
 fn retain_spared(record: &mut Record, plan: &Plan) {
     for step in plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.lets_go()) {
         let Some(planned) = step.pending() else { continue };
+
         if step.id == step.address {
             let Some(mut state) = record.resource(&step.id) else { continue };
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
@@ -222,40 +237,54 @@ pub(crate) fn record_outputs(
 ) -> bool {
     records.record.publish_arrivals();
     records.sync();
+
     // A nested stack that the template no longer has may still be there, but publishes nothing any more.
     let nothing = Published::default();
     let keys: BTreeMap<StackPath, RecordKey> =
         records.own().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
+
+    // Other stacks may hold a resource that an earlier output has named, or that a new one names.
     let mut exposed =
-        Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
-    let mut left = false;
+        Exposure::from_records(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
+
+    let mut has_stale_exports = false;
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
+
         // An export that a failed run has withdrawn returns as a retired one, if the plan keeps what it names.
         let mut lost: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
         lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
         export_state::take_back_except(record, &lost);
+
         export_state::remember_old_values(record, published, &plan.untraced);
         export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
         origins::update(record, &published.origins, &plan.inferred);
+
         let retired = plan.retired.iter().filter(|(name, _)| path.is_root() || record.export(name).is_some());
         let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
         record.set_retired(&retired);
+
         if let Some(key) = keys.get(path) {
             record.migrate(key);
         }
-        left |= record
+
+        has_stale_exports |= record
             .importable()
             .keys()
             .any(|name| !published.export_names.contains(ExportName::borrowed(name)));
     }
-    exposed.extend(Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record));
+
+    // Resources that have left the record need not be remembered.
+    exposed.extend(
+        Exposure::from_records(records.own().map(|(_, record)| record)).into_fingerprints(&records.record),
+    );
     exposed.extend(evaluation.adopted.iter().cloned());
     if !exposed.is_empty() && plan.steps().any(Step::removes) {
         exposed = &exposed & &fingerprints(&records.record).collect();
     }
+
     records.record.set_exposed(exposed);
-    left
+    has_stale_exports
 }
 
 /// Writes to the records what the stacks import. `complete` says that nothing is left that could be built on
@@ -263,23 +292,32 @@ pub(crate) fn record_outputs(
 /// exports that nobody needs are forgotten.
 pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
     let nothing = Reads::default();
+
     for (path, record) in records.own_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
         let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_captured = !evaluation.captured.is_empty();
-        let own = evaluation
-            .leftovers
-            .union(&evaluation.captured)
-            .map(|id| id.parts())
-            .filter(|(at, _)| *at == path);
-        // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
-        let elsewhere = (evaluation.left_over || has_captured).then(|| ResourceAddress::detached().clone());
-        let leftovers = own.map(|(_, id)| ResourceAddress::from(id)).chain(elsewhere).collect();
+
+        // These resources of this stack may still be built on earlier imports.
+        let mut leftovers = BTreeSet::new();
+        for address in evaluation.leftovers.union(&evaluation.captured) {
+            let (stack, logical_id) = address.parts();
+            if stack == path {
+                leftovers.insert(ResourceAddress::from(logical_id));
+            }
+        }
+
+        // A nested stack may pass a value on to leftovers elsewhere in the tree, for which the detached address stands.
+        if evaluation.left_over || has_captured {
+            leftovers.insert(ResourceAddress::detached().clone());
+        }
+
         let save = match (complete, has_captured) {
             (true, false) => Save::Success { wanted: &ids },
             (true, true) => Save::Captured { users: &leftovers },
             (false, _) => Save::Applied { leftovers: &leftovers },
         };
+
         record_imports(record, reads, save);
         export_state::forget_superseded(record, &plan.untraced);
         origins::update(record, &Provenances::new(), &Provenances::new());
@@ -295,6 +333,7 @@ pub(crate) fn record_deploy(
 ) {
     let earlier = records.revision();
     records.record.set_being_destroyed(false);
+
     for (path, record) in records.own_mut() {
         let before = record.deploy().unwrap_or_default();
         let mut held_exports: Vec<String> = record.exported_names().into_iter().map(String::from).collect();
@@ -305,18 +344,18 @@ pub(crate) fn record_deploy(
             }
             continue;
         };
+
         held_exports.retain(|name| !stack.published.export_names.contains(ExportName::borrowed(name)));
+
         // An unchanged stack is not written only because an earlier version of cdkd has not listed its resources.
         let lists_resources = plan.has_steps() || plan.publishes || !before.resources.is_empty();
         let mut resources = Map::new();
         if path.is_root() && lists_resources {
-            resources.extend(
-                evaluation
-                    .resources
-                    .iter()
-                    .map(|(id, fingerprint)| (id.to_string(), fingerprint.as_str().into())),
-            );
+            for (address, fingerprint) in &evaluation.resources {
+                resources.insert(address.to_string(), fingerprint.as_str().into());
+            }
         }
+
         record.set_deploy(&Deploy {
             held_exports,
             resources,
@@ -329,8 +368,11 @@ pub(crate) fn record_deploy(
             ..stack.deploy.clone()
         });
     }
+
+    // The revision changes together with the outputs, so that a record never has the outputs of another one than it names.
     let earlier = if deployed || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier };
-    if let Some(digest) = earlier.or_else(|| Some(evaluation.revision.as_ref()?.digest.clone())) {
+    let new = evaluation.revision.as_ref().map(|revision| revision.digest.clone());
+    if let Some(digest) = earlier.or(new) {
         records.switch_to(digest);
     }
 }

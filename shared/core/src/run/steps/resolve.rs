@@ -535,7 +535,7 @@ impl UnplannedStack {
         plan.inferred = self.inferred_origins();
         self.keep_retired(&tree, &mut plan)?;
         self.spare_leftovers(&mut plan);
-        Exposure::of(self.records().map(|(_, record)| record))
+        Exposure::from_records(self.records().map(|(_, record)| record))
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
         // Only a scan can tell that nobody needs an earlier value any more.
         let remembered = self.records().flat_map(|(_, record)| record.superseded());

@@ -60,7 +60,7 @@ impl Rules {
     }
 
     /// Returns the refusal of a run that changes these stacks without a saved plan. `hint` says how to get one.
-    pub fn refuse_unsaved(&self, changed: &[RecordKey], hint: &str) -> Option<Error> {
+    pub(crate) fn refuse_unsaved(&self, changed: &[RecordKey], hint: &str) -> Option<Error> {
         let names: Vec<_> =
             changed.iter().filter(|key| self.needs_saved_plan(key)).map(ToString::to_string).collect();
         let message =
@@ -71,7 +71,7 @@ impl Rules {
 }
 
 /// Returns the id of the plan of a destroy. Nothing is stored for it, because it follows from the plans of the stacks.
-pub fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
+pub(crate) fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
     let steps = |plan: &Plan| {
         let mut steps: Vec<_> = plan
             .steps()

@@ -1,4 +1,4 @@
-//! `stage` takes the place of [`super::publish`] while a run [watches alarms](super::watch).
+//! `stage` takes the place of [`super::publish`] while a run [watches alarms](super::alarm_monitoring).
 //!
 //! The new outputs go into a document of the run, from which its later stacks read them. The records go on serving the earlier ones. So
 //! no stack outside of the run gets a value that an alarm would take away again.

@@ -123,7 +123,7 @@ pub fn plan_destroy(
     let record = found.root.unwrap_or_else(|| Record::new(key));
     let mut plan = stack_plan::destroy(key, &record, &config.destroy()?.retained())?;
 
-    Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
+    Exposure::from_records(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.name_providers(routing);
     plan.warnings.extend(prepared.warnings);
     Ok(plan)

@@ -86,7 +86,7 @@ impl Stack {
         state.set_provisioned_by(ProvisionedBy::CloudControl);
         let mut records = StackRecords::new(stack.key(), BTreeMap::new());
         records.record.put_resource(&"Topic".into(), state);
-        let evaluation = Evaluation::of(
+        let evaluation = Evaluation::evaluate(
             &planned.plan,
             &stack.stack,
             &stack.tree().unwrap(),

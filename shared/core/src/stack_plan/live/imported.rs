@@ -11,7 +11,7 @@ use crate::value::MASK;
 
 /// Returns the properties for which AWS does not show the `wanted` values. Drift detection overlooks what AWS leaves out, because
 /// a deploy has set it. Here nobody has. Write-only properties, such as passwords, stay as they are, except for code.
-pub fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value) -> BTreeSet<String> {
+pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value) -> BTreeSet<String> {
     let differences = compare(schema, wanted, None, found);
     let mut names: BTreeSet<String> = changed_properties(&differences.deployed).map(str::to_owned).collect();
     for (name, value) in wanted.as_object().into_iter().flatten() {
@@ -31,13 +31,13 @@ pub fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value
 }
 
 /// Whether a value that somebody else has set may go on record. A text may be a secret, and a list may have items that have to stay.
-pub fn can_be_recorded(value: &Value) -> bool {
+pub(crate) fn can_be_recorded(value: &Value) -> bool {
     value.is_number() || value.is_boolean()
 }
 
 /// Returns the `wanted` properties with the values that AWS has for those with these `names`, as far as they
 /// [can be recorded](can_be_recorded). A failed deploy returns to them.
-pub fn with_found_values(wanted: &Value, found: &Value, names: &[&String]) -> Value {
+pub(crate) fn with_found_values(wanted: &Value, found: &Value, names: &[&String]) -> Value {
     let mut properties = wanted.as_object().cloned().unwrap_or_default();
     for name in names {
         match found.get(name) {

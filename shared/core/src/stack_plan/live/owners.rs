@@ -86,12 +86,12 @@ pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[
 }
 
 /// Whether a step removes items that were added by hand. Another resource may have come to stand for one since.
-pub fn removes_accepted_items(step: &Step) -> bool {
+pub(crate) fn removes_accepted_items(step: &Step) -> bool {
     step.before.as_ref().is_some_and(|state| accepted_lists(state).next().is_some())
 }
 
 /// Lets a step keep the items that were added by hand, and that one of `all` resources stands for by now.
-pub fn leave_to_others(step: &mut Step, all: &[Resource]) {
+pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
     let Some(state) = &mut step.before else { return };
     let Some(mut resource) = of_state(&step.address, state).ok().and_then(|parts| parts.into_iter().next())
     else {
@@ -110,7 +110,7 @@ pub fn leave_to_others(step: &mut Step, all: &[Resource]) {
 }
 
 /// Returns a resource state without the items that its step [leaves to others](leave_to_others).
-pub fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
+pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
     let lists: Vec<&ListedResources> = accepted_lists(&state).collect();
     let Some(planned) =
         step.before.as_ref().filter(|before| !lists.is_empty() && before.is_same_resource(&state))

@@ -10,7 +10,7 @@ use crate::schema;
 
 /// Returns the document that a text contains as JSON, or the value itself. Policies and definitions of state machines may be
 /// objects in a template and texts in AWS, or the other way round.
-pub fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
+pub(crate) fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
     let text = value.as_str().map(str::trim).filter(|text| text.starts_with(['{', '[']));
     match text.and_then(|text| serde_json::from_str(text).ok()) {
         Some(document) => Cow::Owned(document),
@@ -23,7 +23,7 @@ pub fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
 ///
 /// Most of these forms were seen in reports about stacks to which nobody had done anything: cloudformation-coverage-roadmap
 /// issues 994, 1468, 2557, 2564 and 2565, and the tests of go-to-k/cdk-real-drift.
-pub fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: bool) -> bool {
+pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: bool) -> bool {
     if schema::same(given, found) {
         return true;
     }

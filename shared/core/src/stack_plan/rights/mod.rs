@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 pub use self::right::{Right, RightChange};
-pub use self::statements::{StatementChange, changed_statements};
+pub use self::statements::StatementChange;
+pub(crate) use self::statements::changed_statements;
 use self::statements::{denies, has_denials, in_property, list, properties, uncovered};
 use super::{Operation, Plan, Step};
 use crate::address::ResourceAddress;
@@ -84,7 +85,7 @@ impl Widening<'_> {
 /// Returns each permission that the plan widens.
 ///
 /// [`Around`](super::view::Around) explains the other arguments.
-pub fn widened(
+pub(crate) fn widened(
     plan: &Plan,
     denying: &BTreeSet<String>,
     at_worst: &BTreeMap<ResourceAddress, Value>,
@@ -104,7 +105,7 @@ pub fn widened(
     let roles = plan.applies.iter().filter(is_role).map(|step| step.id.as_str()).collect();
     let others =
         Others { deleted: ids(Operation::Delete), replaced: ids(Operation::Replace), denying, roles };
-    let models = |step| Models::of(step, at_worst);
+    let models = |step| Models::for_step(step, at_worst);
     let of_deleted: Vec<&Value> =
         holders(Operation::Delete).flat_map(|step| list(&models(step).before["ManagedPolicyArns"])).collect();
     // Holders that stay are judged by themselves.
@@ -142,7 +143,7 @@ pub fn widened(
 }
 
 /// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.
-pub fn denying(record: &Record) -> impl Iterator<Item = String> {
+pub(crate) fn denying(record: &Record) -> impl Iterator<Item = String> {
     let states =
         record.resource_states().map(|(_, state)| state).filter(|state| has_denials(state.properties()));
     states.flat_map(|state| {
@@ -172,7 +173,7 @@ struct Models<'v> {
 }
 
 impl<'v> Models<'v> {
-    fn of(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
+    fn for_step(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
         let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
         let after = match step.operation {
             Operation::Delete => &Value::Null,

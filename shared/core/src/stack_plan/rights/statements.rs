@@ -62,7 +62,7 @@ pub struct StatementChange {
 }
 
 /// Returns the statements that an update removes, and those that it adds.
-pub fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
+pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
     let lacks = |all: &[Value], statement: &Value| !all.iter().any(|other| same(other, statement));
     let mut changes = Vec::new();
     for property in properties(before, after) {

@@ -22,7 +22,7 @@ fn version() -> Value {
 fn published(id: &str, wanted: &Value) -> Case {
     let mut case = adopted(id, wanted);
     let mut state = case.record.resource(id).unwrap();
-    Capture::of(&state, &[]).unwrap().note(&mut state, &case.record, &|_| true);
+    Capture::for_snapshot(&state, &[]).unwrap().note(&mut state, &case.record, &|_| true);
     case.record.put_resource(&id.into(), state);
     case
 }
@@ -39,7 +39,7 @@ fn adopted(id: &str, wanted: &Value) -> Case {
 /// Does what a run does that dies after the update of the function.
 fn die_after_update(case: &mut Case, id: &str) {
     let state = case.record.resource(id).unwrap();
-    if let Some(completed) = Capture::of(&state, &[]).unwrap().completed(&state, &case.record) {
+    if let Some(completed) = Capture::for_snapshot(&state, &[]).unwrap().completed(&state, &case.record) {
         case.record.put_resource(&id.into(), completed);
     }
     let wanted = case.template["Resources"]["Fn"]["Properties"].clone();
@@ -194,6 +194,6 @@ fn p36_an_adopted_deployment_is_made_anew_without_a_removed_method() {
     case.template["Resources"].as_object_mut().unwrap().shift_remove("Get");
     case.template["Resources"]["Live"]["DependsOn"] = json!([]);
     assert_eq!(outcome(&case, "Live"), "replace");
-    let completed = Capture::of(&state, &[]).unwrap().completed(&state, &case.record).unwrap();
+    let completed = Capture::for_snapshot(&state, &[]).unwrap().completed(&state, &case.record).unwrap();
     assert_eq!(outcome(&case.on_record("Live", completed), "Live"), "replace");
 }

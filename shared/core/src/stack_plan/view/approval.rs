@@ -65,7 +65,11 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
 }
 
 /// Returns the first reason for which a run that has no saved plan stops, so that a person at a terminal can be asked.
-pub fn first_question(plans: &[StackView], approval: Approval, predicts_refusal: bool) -> Option<String> {
+pub(crate) fn first_question(
+    plans: &[StackView],
+    approval: Approval,
+    predicts_refusal: bool,
+) -> Option<String> {
     if approval == Approval::Never {
         return None;
     }

@@ -41,7 +41,7 @@ pub(crate) fn new_assets(plan: &StackView) -> usize {
 }
 
 /// Notes in each view how many of the assets that its resources begin to use are in a record of the same region already.
-pub fn count_reused_assets<'r>(
+pub(crate) fn count_reused_assets<'r>(
     views: &mut [StackView],
     records: impl Iterator<Item = (&'r Region, &'r Record)>,
 ) {

@@ -39,7 +39,7 @@ const OWN_ATTRIBUTES: [&str; 12] = [
 /// The construct that each identifier stands for, such as `Data/Files` or `Data/Files.Arn`. An identifier that several resources
 /// have stands for none.
 #[derive(Clone, Debug, Default)]
-pub struct Identifiers(BTreeMap<String, Option<String>>);
+pub(crate) struct Identifiers(BTreeMap<String, Option<String>>);
 
 impl Identifiers {
     /// Adds the resources of a stack. `paths` are by their ids.
@@ -69,7 +69,7 @@ impl Identifiers {
 
     /// Lists in a view the identifiers that its values have. Call it after [`mask_secrets`](super::mask_secrets), so that the list
     /// has no text which the values hide.
-    pub fn list_in(&self, view: &mut StackView) {
+    pub(crate) fn list_in(&self, view: &mut StackView) {
         let mut found = BTreeMap::new();
         for value in view.values_mut() {
             for text in texts_in(value) {

@@ -15,13 +15,15 @@ mod secrets;
 pub(crate) mod stack_view;
 pub(crate) mod values;
 
-pub use assets::count_reused_assets;
+pub(crate) use assets::count_reused_assets;
 pub use build::{Around, Exported, Published, view};
 pub use differences::{Difference, differences};
-pub use identifiers::Identifiers;
+pub(crate) use identifiers::Identifiers;
+pub use names::KnownResources;
+pub(crate) use names::name_imports;
 pub(crate) use names::unknown_values;
-pub use names::{KnownResources, name_imports};
-pub use secrets::{Plaintexts, mask_restored_secrets, mask_secrets};
+pub(crate) use secrets::mask_restored_secrets;
+pub use secrets::{Plaintexts, mask_secrets};
 pub(crate) use secrets::{mask_steps, mask_values};
 pub use stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, NamedIdentifier, OutputView, Place, Reader,

@@ -132,7 +132,7 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<&str> {
 }
 
 /// Says in the views of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.
-pub fn name_imports(views: &mut [StackView]) {
+pub(crate) fn name_imports(views: &mut [StackView]) {
     let mut published = BTreeMap::<String, String>::new();
     for view in views {
         let unnamed = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());

@@ -11,7 +11,7 @@ use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro};
 
 /// Returns the name of the macro that a resource needs, among those that its template declares.
-pub fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
+pub(crate) fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
     let (_, prefix) = needed_macro(&resource["Type"].as_str()?.into(), &resource["Properties"])?;
     let mut declared = listed(&template[TRANSFORM]).iter().filter_map(Value::as_str);
     declared.find(|name| name.starts_with(prefix))
@@ -28,7 +28,7 @@ pub fn declare(template: &mut Value, name: &str) {
 }
 
 /// Whether a resource of a processed template is the nested stack that a macro has made for the resource `owner`.
-pub fn is_made_for(owner: &str, logical_id: &str, resource: &Value) -> bool {
+pub(crate) fn is_made_for(owner: &str, logical_id: &str, resource: &Value) -> bool {
     resource["Type"] == NESTED && logical_id.starts_with(owner)
 }
 
@@ -45,7 +45,7 @@ pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
 }
 
 /// Whether a change set lists a property only because a macro has made another address for the same nested template.
-pub fn is_new_address(template: &Value, logical_id: &str, property: &str) -> bool {
+pub(crate) fn is_new_address(template: &Value, logical_id: &str, property: &str) -> bool {
     let is_made =
         template["Resources"].get(logical_id).is_none_or(|resource| resource["Type"] == APPLICATION);
     is_made && property == "TemplateURL"

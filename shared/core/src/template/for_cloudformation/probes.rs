@@ -10,7 +10,7 @@ use crate::json;
 /// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is undone.
 pub const SECRET: &str = "CdkdProbes";
 /// How many resources a template may have (AWS CloudFormation User Guide, "Quotas").
-pub const MOST_RESOURCES: usize = 500;
+pub(crate) const MOST_RESOURCES: usize = 500;
 
 /// The secret has this title, and then each probe followed by its value. A template cannot write them as JSON.
 const TITLE: &str = "probes";
@@ -56,7 +56,7 @@ pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
 }
 
 /// Returns the name of the secret, if a template has it.
-pub fn secret_name(template: &Value) -> Option<&str> {
+pub(crate) fn secret_name(template: &Value) -> Option<&str> {
     template["Resources"][SECRET]["Properties"]["Name"].as_str()
 }
 

@@ -113,7 +113,7 @@ impl StandIns {
 
     /// Gives all parameters texts that differ in all that macros usually look at: they are long, and have letters of both cases and
     /// separators. A list gets a second item. Returns the texts by the names of the parameters.
-    pub fn respell(&mut self) -> Vec<(String, String)> {
+    pub(crate) fn respell(&mut self) -> Vec<(String, String)> {
         for (number, stand_in) in self.0.iter_mut().enumerate() {
             let text = format!("Other-Cdkd_Value:{number}/{}.Y", "Long".repeat(16));
             stand_in.text = if stand_in.is_list { format!("{text},{text}2") } else { text };
@@ -122,7 +122,7 @@ impl StandIns {
     }
 
     /// Adds the name and the id of the stack of the change set, which stand for those of the real one.
-    pub fn with_stack(&self, name: &str, id: &str) -> Self {
+    pub(crate) fn with_stack(&self, name: &str, id: &str) -> Self {
         // The id contains the name, so it comes first.
         let pseudo = [(id, "AWS::StackId"), (name, "AWS::StackName")].map(|(text, parameter)| StandIn {
             text: text.to_owned(),
@@ -143,7 +143,7 @@ impl StandIns {
     }
 
     /// Replaces stand-ins by real values, which are given by the names of their parameters.
-    pub fn fill_in(&self, template: &mut Value, values: &BTreeMap<String, String>) {
+    pub(crate) fn fill_in(&self, template: &mut Value, values: &BTreeMap<String, String>) {
         for stand_in in &self.0 {
             let Some(value) = values.get(&stand_in.parameter) else { continue };
             if stand_in.is_list {

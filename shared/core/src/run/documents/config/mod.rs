@@ -85,7 +85,7 @@ pub struct ResourceRequests {
 }
 
 impl ResourceRequests {
-    pub fn of(input: &DeployInput) -> Self {
+    pub fn from_input(input: &DeployInput) -> Self {
         Self {
             recreate: input.recreate.clone(),
             moves: input.moves.clone(),

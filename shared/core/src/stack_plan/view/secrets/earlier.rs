@@ -70,7 +70,7 @@ impl Plaintexts {
         // A plaintext may contain another one, and the rest of it must not be left.
         parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
         for part in parts {
-            *text = Pieces::of(text).with_literals(|literal| literal.replace(part.as_str(), MASK));
+            *text = Pieces::split(text).with_literals(|literal| literal.replace(part.as_str(), MASK));
         }
     }
 }
@@ -100,7 +100,7 @@ impl EarlierSecrets {
     }
 
     /// Adds the removed properties that are secrets by their names, such as a password that AWS is to generate from now on.
-    pub fn add_removed(&mut self, before: &Value, after: &Value) {
+    pub(crate) fn add_removed(&mut self, before: &Value, after: &Value) {
         for (name, value) in
             before.as_object().into_iter().flatten().filter(|(name, _)| after.get(name).is_none())
         {
@@ -115,7 +115,7 @@ impl EarlierSecrets {
     }
 
     /// Adds the values of the variables that a service is to fetch from a store of secrets from now on.
-    pub fn add_fetched(&mut self, before: &Value, after: &Value) {
+    pub(crate) fn add_fetched(&mut self, before: &Value, after: &Value) {
         for text in now_fetched(before, after).into_iter().flat_map(possible_secrets) {
             self.add(text);
         }
@@ -126,7 +126,7 @@ impl EarlierSecrets {
     }
 
     /// Masks a value from before the plan.
-    pub fn mask(&self, before: &mut Value) {
+    pub(crate) fn mask(&self, before: &mut Value) {
         if self.is_empty() {
             return;
         }
@@ -201,8 +201,8 @@ impl Comparison<'_> {
     }
 
     fn texts(&mut self, before: &str, after: &str) {
-        let old = Pieces::of(before);
-        let new = Pieces::of(after);
+        let old = Pieces::split(before);
+        let new = Pieces::split(after);
         // Either the text around the same secrets has changed, or secrets have taken the places of others.
         if new.has_only_secrets_of(&old) || new.literals == old.literals {
             return;
@@ -229,7 +229,7 @@ impl Comparison<'_> {
 
     /// Compares values of different forms, such as a number and a reference, or an object and its JSON as text.
     fn other_forms(&mut self, before: &Value, after: &Value) {
-        for text in scalars(before).iter().filter(|text| !Pieces::of(text).is_only_secrets()) {
+        for text in scalars(before).iter().filter(|text| !Pieces::split(text).is_only_secrets()) {
             self.found.add(text.clone());
         }
         if let Some(document) = before.as_str().and_then(as_document) {
@@ -256,7 +256,7 @@ fn possible_secrets(value: &Value) -> Vec<String> {
     texts.retain(|text| {
         !["true", "false"].contains(&text.as_str())
             && !text.starts_with("arn:")
-            && !Pieces::of(text).is_only_secrets()
+            && !Pieces::split(text).is_only_secrets()
     });
     texts
 }

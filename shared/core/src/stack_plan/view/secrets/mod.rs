@@ -39,7 +39,7 @@ pub fn mask_secrets(views: &mut [StackView]) {
 }
 
 /// Lets [`mask_secrets`] mask the plain texts that a rollback puts back in the place of secrets. They are the values of these.
-pub fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
+pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let Some(state) = &step.before else { continue };
         let mut found = EarlierSecrets::default();

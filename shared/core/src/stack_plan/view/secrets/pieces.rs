@@ -9,7 +9,7 @@ const OPENING: &str = "{{resolve:";
 const CLOSING: &str = "}}";
 
 /// Whether a text has a dynamic reference or a mask.
-pub fn has_secret(text: &str) -> bool {
+pub(crate) fn has_secret(text: &str) -> bool {
     text.contains(OPENING) || text.contains(MASK)
 }
 
@@ -20,7 +20,7 @@ pub(super) struct Pieces<'t> {
 }
 
 impl<'t> Pieces<'t> {
-    pub fn of(text: &'t str) -> Self {
+    pub fn split(text: &'t str) -> Self {
         let mut pieces = Self { literals: Vec::new(), secrets: Vec::new() };
         let mut rest = text;
         while let Some(start) = [OPENING, MASK].into_iter().filter_map(|mark| rest.find(mark)).min() {
@@ -40,18 +40,18 @@ impl<'t> Pieces<'t> {
     }
 
     /// Whether the text has nothing in plain text.
-    pub fn is_only_secrets(&self) -> bool {
+    pub(crate) fn is_only_secrets(&self) -> bool {
         self.literals.iter().all(|literal| literal.is_empty())
     }
 
     /// Whether another text has each secret of this one, and at least as often.
-    pub fn has_only_secrets_of(&self, other: &Pieces<'_>) -> bool {
+    pub(crate) fn has_only_secrets_of(&self, other: &Pieces<'_>) -> bool {
         let count = |all: &[&str], secret: &str| all.iter().filter(|item| **item == secret).count();
         self.secrets.iter().all(|secret| count(&self.secrets, secret) <= count(&other.secrets, secret))
     }
 
     /// Returns what another text has in the places of the secrets, if it has the same literal text around them.
-    pub fn gaps_in<'o>(&self, other: &'o str) -> Option<Vec<&'o str>> {
+    pub(crate) fn gaps_in<'o>(&self, other: &'o str) -> Option<Vec<&'o str>> {
         let [first, middle @ .., last] = self.literals.as_slice() else { return None };
         let mut rest = other.strip_prefix(first)?.strip_suffix(last)?;
         let mut gaps = Vec::new();

@@ -7,9 +7,9 @@ use cdkd_aws::edge::CaughtError;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::steps::alarm_monitoring::{RollbackReport, error_of_run, seconds_until_poll};
 use cdkd_core::run::steps::finish::StackSummary;
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::steps::watch::{RollbackReport, error_of_run, seconds_until_poll};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -67,7 +67,7 @@ pub(crate) async fn report(
         return Ok(error);
     }
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
-    let report = RollbackReport::of(run, stacks, &prepared.staged);
+    let report = RollbackReport::new(run, stacks, &prepared.staged);
     invocation.runs.documents(&RollbackReport::run_of(run)).write(&report).await?;
     invocation.aws.executions.start(&invocation.settings.region, &report.execution, &report.input).await?;
     Ok(error.hint(report.hint()))

@@ -33,7 +33,7 @@ pub enum AlarmProblem {
 
 impl AlarmProblem {
     /// Returns the error of a deploy that has not changed anything yet.
-    pub fn before_deploy(&self) -> Error {
+    pub(crate) fn before_deploy(&self) -> Error {
         Error::new(Code::AlarmTriggered, format!("{self}, so nothing is deployed")).hint(
             "go back with `cdkdctl rollback`, or name other alarms with `--rollback-trigger-alarm-arns`; `none` takes them off the stacks",
         )
@@ -118,7 +118,7 @@ impl RollbackReport {
     }
 
     /// Returns the report on a deploy that ends with these stacks. An earlier run has left those in `staged` with its own changes.
-    pub fn of(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]) -> Self {
+    pub fn new(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]) -> Self {
         let is_as_before = |stack: &&StackSummary| {
             matches!(stack.outcome, Outcome::RolledBack | Outcome::NotStarted | Outcome::Unchanged)
         };
@@ -176,7 +176,7 @@ mod tests {
         let hint = |outcome: Outcome, staged: &[RecordKey]| {
             let stacks =
                 [StackSummary::new(&key("Api"), Outcome::RolledBack), StackSummary::new(&key("Db"), outcome)];
-            RollbackReport::of(&run, &stacks, staged).hint()
+            RollbackReport::new(&run, &stacks, staged).hint()
         };
         assert_eq!(hint(Outcome::NotStarted, &[]), RollbackReport::SUCCESS);
         assert!(

@@ -1,0 +1,137 @@
+//! Converts the bytes of a file in the assembly to those that are published, and checks them on the way.
+
+use crate::plan::Body;
+use crate::source::SourceFile;
+use cdkd_core::assembly::zip::{Method, damaged};
+use cdkd_core::assets::archive::{self};
+use cdkd_core::{Code, Error, Result};
+use flate2::write::{DeflateDecoder, DeflateEncoder};
+use flate2::{Compression, Crc};
+use std::io::Write as _;
+
+/// A converter from the bytes of a file in the assembly to those in the published object.
+pub(crate) struct Transcoder {
+    mode: Mode,
+    /// How many bytes of the source are still to come.
+    left: u64,
+    /// The checksum of the file.
+    crc: Crc,
+    size: u64,
+    /// How many bytes have been written.
+    compressed: u64,
+    /// The bytes that are ready to be written.
+    pub out: Vec<u8>,
+    /// The entry of the file, if it is part of an archive.
+    pub entry: Option<archive::OpenFile>,
+}
+
+enum Mode {
+    /// The bytes stay as they are in the source.
+    Copy,
+    Inflate(DeflateDecoder<Vec<u8>>),
+    Deflate(DeflateEncoder<Vec<u8>>),
+}
+
+/// What the archive has to know about a file after its last byte.
+pub(crate) struct Ended {
+    pub entry: archive::OpenFile,
+    pub compressed: u64,
+    pub crc32: u32,
+}
+
+impl Transcoder {
+    pub fn new(body: &Body<'_>, source: &SourceFile) -> Self {
+        let mode = match (body, &source.entry) {
+            (Body::File(_), Some(entry)) if entry.method == Method::Deflated => {
+                Mode::Inflate(DeflateDecoder::new(Vec::new()))
+            }
+            (Body::Archive(_), None) => {
+                Mode::Deflate(DeflateEncoder::new(Vec::new(), Compression::default()))
+            }
+            _ => Mode::Copy,
+        };
+        let left = source.entry.as_ref().map_or(source.len, |entry| entry.compressed_size);
+        Self { mode, left, crc: Crc::new(), size: 0, compressed: 0, out: Vec::new(), entry: None }
+    }
+
+    /// Returns those of the bytes that belong to the file.
+    pub fn take_own_bytes<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
+        let own = usize::try_from(self.left).map_or(bytes, |left| bytes.get(..left).unwrap_or(bytes));
+        self.left -= own.len() as u64;
+        own
+    }
+
+    /// Converts the next bytes of the file, and adds the result to `out`.
+    pub fn push(&mut self, source: &SourceFile, bytes: &[u8]) -> Result<()> {
+        match &mut self.mode {
+            Mode::Copy => {
+                self.out.extend_from_slice(bytes);
+                // If compressed bytes are copied into an archive, this is not the checksum of the file, and
+                // it is not used.
+                self.crc.update(bytes);
+                self.size += bytes.len() as u64;
+            }
+            Mode::Inflate(decoder) => {
+                decoder.write_all(bytes).map_err(|_| broken(source, "does not inflate"))?;
+                self.out.append(decoder.get_mut());
+                self.crc.update(&self.out);
+                self.size += self.out.len() as u64;
+                if self.size > source.size() {
+                    return Err(broken(source, "inflates to more than it states"));
+                }
+            }
+            Mode::Deflate(encoder) => {
+                self.crc.update(bytes);
+                self.size += bytes.len() as u64;
+                // Writing to memory does not fail.
+                encoder.write_all(bytes).map_err(|_| broken(source, "cannot be compressed"))?;
+                self.out.append(encoder.get_mut());
+            }
+        }
+
+        self.compressed += self.out.len() as u64;
+        Ok(())
+    }
+
+    /// Returns the last bytes. For a file in an archive, also returns the entry with its compressed size and
+    /// CRC-32.
+    pub fn finish(mut self, source: &SourceFile) -> Result<(Vec<u8>, Option<Ended>)> {
+        // Compressed bytes that go from one zip into another keep their checksum, and cannot be checked.
+        let raw_copy = self.entry.is_some() && matches!(self.mode, Mode::Copy);
+
+        let rest = match self.mode {
+            Mode::Copy => Vec::new(),
+            Mode::Inflate(decoder) => decoder.finish().map_err(|_| broken(source, "does not inflate"))?,
+            Mode::Deflate(encoder) => encoder.finish().map_err(|_| broken(source, "cannot be compressed"))?,
+        };
+
+        self.compressed += rest.len() as u64;
+        if source.entry.is_some() && self.entry.is_none() {
+            self.crc.update(&rest);
+            self.size += rest.len() as u64;
+        }
+
+        let crc32 = self.crc.sum();
+        let fits = raw_copy || self.size == source.size();
+        if self.left > 0 || !fits {
+            return Err(broken(source, "is cut off"));
+        }
+        if let Some(entry) = source.entry.as_ref()
+            && !raw_copy
+            && entry.crc != crc32
+        {
+            return Err(broken(source, "does not match its checksum"));
+        }
+
+        let compressed = self.compressed;
+        Ok((rest, self.entry.map(|entry| Ended { entry, compressed, crc32 })))
+    }
+}
+
+pub(crate) fn broken(source: &SourceFile, why: &str) -> Error {
+    match &source.entry {
+        Some(entry) => damaged(entry, why),
+        None => Error::new(Code::InvalidAssembly, format!("`{}` in the assembly {why}", source.object.key))
+            .hint("upload the assembly again"),
+    }
+}

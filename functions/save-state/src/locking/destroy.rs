@@ -1,0 +1,451 @@
+//! Finds the stacks that the input of a destroy names, and refuses what can be refused before they are locked.
+
+use super::begin::shortcuts;
+use crate::each;
+use crate::locking::line::{holds_any, lock_refusal, with_person};
+use cdkd_aws::references::View;
+use cdkd_aws::store::estate::Estate;
+use cdkd_aws::{Invocation, settings};
+use cdkd_core::address::{ResourceAddress, StackPath};
+use cdkd_core::assembly::input::DestroyInput;
+use cdkd_core::error::Cause;
+use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
+use cdkd_core::protocol::handshake::StackIntent;
+use cdkd_core::protocol::journal::Journal;
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::{proxy, scan};
+use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
+use cdkd_core::run::intent::destroy_intent;
+use cdkd_core::run::plan::{ExternalState, check_destroy, warning_of_destroy, warning_of_proxy_readers};
+use cdkd_core::run::queue::order::{Needs, Uses};
+use cdkd_core::run::{Run, RunOperation};
+use cdkd_core::stack_plan::Retained;
+use cdkd_core::state::{Change, Record};
+use cdkd_core::{Code, Error, Kind, Result};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (requirement E34), and writes
+/// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
+pub(super) async fn write_run_documents(
+    invocation: &Invocation,
+    run: &Run,
+    input: DestroyInput,
+    awaited: &[RecordKey],
+) -> Result<(Run, RunConfig)> {
+    let documents = invocation.runs.documents(run);
+    // A retry continues with the stacks that the first try found, if that has taken their locks. This is so even if some of
+    // them have been deleted in the meantime. While a run waits in line, it holds none, and others may change the stacks.
+    if let Ok(Some(earlier)) = documents.own::<RunConfig>().await
+        && is_asked_for(&earlier, &input)
+        && holds_any(invocation, run, &earlier.stacks()).await?
+    {
+        return Ok((documents.write(&earlier).await?, earlier));
+    }
+
+    let estate = invocation.estate.list().await?;
+    let (keys, notices) = find_all(invocation, &estate, &input, awaited).await?;
+    let records = read_own(invocation, &estate, &keys).await;
+    check_retain(invocation, &keys, &records, &input.retain).await?;
+
+    let mut refusals = Vec::new();
+    let mut warnings = input.warnings.clone();
+    let view = View::over(invocation, &estate);
+    // A dry run skips this, because the verdict on its plan reports the same refusals and readers.
+    if !run.dry_run {
+        warnings.extend(Box::pin(check_other_stacks(invocation, &view, &input, &keys, &records)).await?);
+    }
+    if run.dry_run {
+        let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
+        for locked in locks.into_iter().flatten() {
+            let locked = with_person(invocation, locked).await;
+            if input.lock_wait_seconds == 0 {
+                refusals.push(Cause::from(&locked));
+            } else {
+                warnings.push(format!("a destroy would wait in line: {}", locked.message()));
+            }
+        }
+    }
+
+    let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
+    let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
+    let uses = uses.and(shortcuts(&view, &keys).await);
+
+    let level = |level: Vec<Needs<'_>>| {
+        level.into_iter().map(|(key, needs)| StackOfLevel::new(key, needs)).collect::<Vec<_>>()
+    };
+    let config = RunConfig {
+        run: run.clone(),
+        task: Task::Destroy(DestroyTask {
+            retain: input.retain,
+            retain_all: input.retain_all,
+            hand_over: input.hand_over,
+            conditions: input.conditions,
+            claims: input.claims,
+            refusals,
+        }),
+        levels: uses.levels().into_iter().map(level).collect(),
+        notices,
+        warnings,
+    };
+    Ok((documents.write(&config).await?, config))
+}
+
+/// Whether the document of a destroy contains only what the input names (requirement U1). Only then does it come
+/// from an earlier try.
+fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
+    let named = |key: &RecordKey| {
+        input.stacks.contains(&key.stack) && input.region.as_ref().is_none_or(|region| *region == key.region)
+    };
+    let stays = |task: &DestroyTask| {
+        (&task.retain, task.retain_all, task.hand_over) == (&input.retain, input.retain_all, input.hand_over)
+            && task.conditions == input.conditions
+    };
+    earlier.stacks().iter().all(named) && earlier.destroy().is_ok_and(stays)
+}
+
+/// Returns the stacks that a destroy names, each once, and notices about those that an earlier destroy has
+/// removed. So a destroy that ended half way can be started again with the same input. The error combines
+/// everything that is wrong with the names.
+async fn find_all(
+    invocation: &Invocation,
+    estate: &Estate,
+    input: &DestroyInput,
+    awaited: &[RecordKey],
+) -> Result<(Vec<RecordKey>, Vec<String>)> {
+    let names: Vec<&StackName> = input.stacks.iter().collect::<BTreeSet<_>>().into_iter().collect();
+    let found = each(&names, |name| find(invocation, estate, name, input.region.as_ref())).await;
+
+    let mut keys = Vec::new();
+    let mut missing = Vec::new();
+    let mut errors = Vec::new();
+    for (name, one) in names.into_iter().zip(found) {
+        match one {
+            Ok(key) => keys.push(key),
+            Err(error) if error.code() == Code::StackNotFound => {
+                match find_awaited(awaited, name, input.region.as_ref()) {
+                    Some(key) => keys.push(key.clone()),
+                    None => missing.push((name, error)),
+                }
+            }
+            Err(error) => errors.push(error),
+        }
+    }
+
+    let mut gone = Vec::new();
+    for (name, error) in missing {
+        // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
+        if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
+            gone.push(format!("stack `{name}` is no longer in the state: an earlier run has removed it"));
+        } else {
+            errors.push(error);
+        }
+    }
+
+    // Errors that may pass by themselves come first.
+    errors.sort_by_key(|error| error.kind() != Kind::Retryable);
+    Error::all(errors)?;
+    Ok((keys, gone))
+}
+
+/// Whether a stack was ever on record. The bucket keeps old versions of its record, whereas a mistyped name
+/// never had one.
+async fn was_destroyed(invocation: &Invocation, name: &StackName, asked: Option<&Region>) -> Result<bool> {
+    let settings = &invocation.settings;
+    let folder = match asked {
+        Some(region) => RecordKey::new(name.clone(), region.clone()).state(&settings.prefix),
+        None => format!("{}/{name}/", settings.prefix),
+    };
+    let deleted = invocation.aws.store.list_deleted(&settings.state_bucket, &folder).await?;
+    Ok(deleted.iter().any(|key| key.ends_with("/state.json")))
+}
+
+/// Finds the region in which a stack is on record. Two regions are ambiguous (requirement E34).
+async fn find(
+    invocation: &Invocation,
+    estate: &Estate,
+    name: &StackName,
+    asked: Option<&Region>,
+) -> Result<RecordKey> {
+    if let Some(parent) = name.parent() {
+        return Err(Error::new(Code::InvalidInput, format!("`{name}` is a nested stack of `{parent}`"))
+            .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
+    }
+
+    let of_name = estate.records.iter().filter(|(key, _)| key.stack == *name);
+    let mut regions: Vec<Region> = of_name.map(|(key, _)| key.region.clone()).collect();
+    // The list lacks stacks whose first deploy died before it saved a record. What such a deploy created is
+    // in its journal.
+    let own = asked.unwrap_or(&invocation.settings.region);
+    if !regions.contains(own)
+        && invocation.state.records().knows(&RecordKey::new(name.clone(), own.clone())).await?
+    {
+        regions.push(own.clone());
+    }
+    if regions.is_empty() {
+        regions.extend(invocation.state.records().regions_with_journal(name).await?);
+    }
+
+    // A first deploy that was stopped before the turn of a stack has left only its lock.
+    if regions.is_empty() {
+        let locked = estate.locks.iter().filter(|(key, _)| key.stack == *name);
+        regions.extend(locked.map(|(key, _)| key.region.clone()));
+    }
+
+    if let Some(region) = asked {
+        regions.retain(|known| known == region);
+    }
+    match regions.as_slice() {
+        [region] => Ok(RecordKey::new(name.clone(), region.clone())),
+        [] => Err(not_found(estate, name, asked)),
+        several => {
+            let names: Vec<&str> = several.iter().map(Region::as_str).collect();
+            Err(Error::new(
+                Code::AmbiguousStack,
+                format!("stack `{name}` is deployed in {}", names.join(" and ")),
+            )
+            .hint("specify the region")
+            .detail("regions", names))
+        }
+    }
+}
+
+/// Returns a stack that does not exist yet, if the destroy waits for a deploy that is going to create it.
+fn find_awaited<'k>(
+    awaited: &'k [RecordKey],
+    name: &StackName,
+    asked: Option<&Region>,
+) -> Option<&'k RecordKey> {
+    awaited.iter().find(|key| key.stack == *name && asked.is_none_or(|region| *region == key.region))
+}
+
+fn not_found(estate: &Estate, name: &StackName, region: Option<&Region>) -> Error {
+    let place = region.map_or_else(String::new, |region| format!(" in {region}"));
+    let error = Error::new(Code::StackNotFound, format!("stack `{name}` is not on record{place}"));
+    if let Some((elsewhere, _)) = estate.records.iter().find(|(key, _)| key.stack == *name) {
+        return error.hint(format!("it is deployed in {}", elsewhere.region));
+    }
+    let names = estate.records.iter().map(|(key, _)| key.stack.as_str());
+    error.hint("`cdkdctl status` lists the deployed stacks").suggest(name.as_str(), names)
+}
+
+/// Reads the records of the run's stacks and nested stacks, also those that are where version 1 stored them.
+async fn read_own(
+    invocation: &Invocation,
+    estate: &Estate,
+    keys: &[RecordKey],
+) -> BTreeMap<RecordKey, Result<Record>> {
+    let listed =
+        estate.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&lock_of(key))).cloned();
+    let all: BTreeSet<RecordKey> = listed.chain(keys.iter().cloned()).collect();
+    invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
+}
+
+/// Refuses what consumers outside of the run forbid, and returns warnings about its readers. Consumers are looked for again under the
+/// locks, but here nothing has been touched yet.
+async fn check_other_stacks(
+    invocation: &Invocation,
+    view: &View<'_>,
+    input: &DestroyInput,
+    keys: &[RecordKey],
+    records: &BTreeMap<RecordKey, Result<Record>>,
+) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if !input.hand_over {
+        let retained = Retained { listed: &input.retain, all: input.retain_all };
+        let producers = producers(keys, records, &retained)?;
+        let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
+        let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
+        let regions =
+            if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
+        let external = ExternalState {
+            records: regions.iter().flat_map(|region| region.iter()).collect(),
+            locks,
+            now: settings::now(),
+            ..ExternalState::default()
+        };
+        check_destroy(&producers.iter().collect::<Vec<_>>(), keys, &external)?;
+        warnings.extend(keys.iter().filter_map(|key| warning_of_destroy(key, keys, &external.records)));
+    }
+    // A stack that is only forgotten leaves its proxy stack as it is.
+    if !input.retain_all {
+        refuse_for_importers(invocation, keys, records).await?;
+        let roots = keys.iter().filter_map(|key| Some((key, records.get(key)?.as_ref().ok()?)));
+        warnings.extend(roots.filter_map(|(key, record)| warning_of_proxy_readers(key, record)));
+    }
+    Ok(warnings)
+}
+
+/// Returns the intents of the stacks from which others may have something.
+fn producers(
+    keys: &[RecordKey],
+    records: &BTreeMap<RecordKey, Result<Record>>,
+    retained: &Retained<'_>,
+) -> Result<Vec<StackIntent>> {
+    let mut producers = Vec::new();
+    for key in keys {
+        if let Some(Err(error)) = records.get(key) {
+            return Err(error.clone());
+        }
+
+        let mut readable = BTreeMap::new();
+        let mut is_whole = true;
+        for (own, record) in records.iter().filter(|(own, _)| lock_of(own) == *key) {
+            is_whole &= record.is_ok();
+            let path = StackPath::below(key, own).unwrap_or_default().clone();
+            readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
+        }
+
+        let intent = destroy_intent(key, &readable, retained);
+        // A nested record that cannot be read may have exports, so its stack counts as a producer.
+        if !is_whole || intent.takes_from_others() {
+            producers.push(intent);
+        }
+    }
+    Ok(producers)
+}
+
+/// Refuses what stacks of CloudFormation forbid that import from the proxy stacks.
+async fn refuse_for_importers(
+    invocation: &Invocation,
+    keys: &[RecordKey],
+    records: &BTreeMap<RecordKey, Result<Record>>,
+) -> Result<()> {
+    let mut refusals = Vec::new();
+    for key in keys {
+        let tree = records
+            .iter()
+            .filter(|(one, _)| lock_of(one) == *key)
+            .filter_map(|(_, record)| record.as_ref().ok());
+        let importers = invocation.cloudformation.importers(key, proxy::exports_of(tree)).await?;
+        refusals
+            .extend(proxy::refuse(key, &importers.without(|importer| keys.contains(&importer.key))).err());
+    }
+    scan::together(refusals)
+}
+
+/// Checks that the resources to retain exist. Otherwise a mistyped name would lose the resource that it
+/// stands for.
+async fn check_retain(
+    invocation: &Invocation,
+    keys: &[RecordKey],
+    records: &BTreeMap<RecordKey, Result<Record>>,
+    retain: &[LogicalId],
+) -> Result<()> {
+    if retain.is_empty() {
+        return Ok(());
+    }
+
+    let mut known = BTreeSet::new();
+    for (key, record) in records {
+        if let Ok(record) = record
+            && keys.contains(&lock_of(key))
+        {
+            known.extend(record.resource_states().map(|(id, _)| id.to_owned()));
+            known.extend(record.pending_deletes().into_iter().map(|pending| pending.address().clone()));
+        }
+    }
+
+    // What a dead run has created may be only in its journal.
+    for journal in each(keys, |key| cdkd_aws::store::journal::read_journal(invocation, key)).await {
+        known.extend(logical_ids(&journal?));
+    }
+
+    let errors = retain.iter().filter(|id| !known.contains(id.as_str())).map(|id| {
+        let error = Error::new(
+            Code::InvalidInput,
+            format!("`{id}` cannot be retained, because no stack of the run has it in its state"),
+        );
+        error
+            .hint("name the logical id of a resource in the stacks that are destroyed")
+            .suggest(id.as_str(), known.iter())
+    });
+    Error::all(errors.collect())
+}
+
+/// Returns the logical ids that a journal mentions.
+fn logical_ids(journal: &Journal) -> Vec<ResourceAddress> {
+    let open = journal.open.iter().map(|open| open.intent.address.clone());
+    let changed = journal.changes.iter().map(|change| match change {
+        Change::Put { address, .. } | Change::Remove { address } | Change::FailedUpdate { address, .. } => {
+            address.clone()
+        }
+        Change::Later(pending) | Change::Forget(pending) => pending.address().clone(),
+    });
+    open.chain(changed).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_is_not_on_record_is_told_with_what_may_be_meant() {
+        let key = |stack: &str, region: &str| (RecordKey::parse(stack, region).unwrap(), String::new());
+        let estate = Estate {
+            records: vec![key("Frontend", "us-east-1"), key("Only", "eu-west-1")],
+            ..Estate::default()
+        };
+        let region: Region = "us-east-1".parse().unwrap();
+        let table = [
+            ("Frontendd", None, "did you mean `Frontend`?"),
+            ("Only", Some(&region), "it is deployed in eu-west-1"),
+            ("Zzz", None, "`cdkdctl status` lists the deployed stacks"),
+        ];
+        for (name, region, hint) in table {
+            let error = not_found(&estate, &name.parse().unwrap(), region);
+            assert_eq!((error.code(), error.hint_text()), (Code::StackNotFound, Some(hint)));
+        }
+    }
+
+    #[test]
+    fn u1_a_document_of_a_destroy_counts_only_for_what_the_input_names() {
+        let key = |stack: &str, region: &str| RecordKey::parse(stack, region).unwrap();
+        let input = json!({"stacks": ["Pr7", "Net"], "region": "us-east-1", "retain": ["Db"]});
+        let input = DestroyInput::parse(&input).unwrap();
+        let ours = key("Pr7", "us-east-1");
+        let table = [
+            (vec![ours.clone()], &["Db"][..], true),
+            (vec![ours.clone(), key("Net", "us-east-1")], &["Db"], true),
+            (vec![ours.clone(), key("WebApp", "us-east-1")], &["Db"], false),
+            (vec![key("Pr7", "eu-west-1")], &["Db"], false),
+            (vec![ours], &[], false),
+        ];
+        for (stacks, retain, expected) in table {
+            let retain = retain.iter().map(|id| id.parse().unwrap()).collect();
+            let earlier = RunConfig {
+                run: Run::new("e".into(), "e".into(), RunOperation::Destroy),
+                task: Task::Destroy(DestroyTask {
+                    retain,
+                    retain_all: false,
+                    hand_over: false,
+                    refusals: Vec::new(),
+                    ..DestroyTask::default()
+                }),
+                levels: vec![stacks.iter().map(|key| StackOfLevel::new(key, [])).collect()],
+                notices: Vec::new(),
+                warnings: Vec::new(),
+            };
+            assert_eq!(is_asked_for(&earlier, &input), expected, "{stacks:?}");
+        }
+    }
+
+    #[test]
+    fn a_journal_speaks_of_what_a_dead_run_made() {
+        let pending = |id: &str| cdkd_core::state::PendingDelete {
+            logical_id: id.to_owned(),
+            state: cdkd_core::state::ResourceState::new("T", "p"),
+        };
+        let journal = Journal {
+            changes: vec![
+                Change::Put { address: "A".into(), state: cdkd_core::state::ResourceState::new("T", "p") },
+                Change::Remove { address: "B".into() },
+                Change::Later(pending("C")),
+                Change::Forget(pending("D")),
+            ],
+            ..Journal::default()
+        };
+        assert_eq!(logical_ids(&journal), ["A", "B", "C", "D"]);
+    }
+}
