@@ -134,11 +134,13 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
     RecordAction::Save
 }
 
-/// Whether a retired export has a value from another stack. Its import has to stay, so that the producer keeps that value too.
+/// Whether a retired export has a value from another stack. Its import has to stay, so that the producer keeps that value too. An
+/// export is retired if the template no longer has it, and it stays only for its importers.
 fn passes_on_through_retired_export(record: &Record) -> bool {
     let origins = record.origins();
     let retired = record.retired_exports();
 
+    // Each value lists the resources from which it comes, each with the stacks through which it has come. An own resource has none.
     let mut values = retired.keys().filter_map(|name| origins.get(name)).flatten();
     values.any(|value| value.resources.values().any(|stacks| !stacks.is_empty()))
 }
@@ -165,7 +167,8 @@ fn update_lists(
     read_values::set(record, values);
 }
 
-/// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given.
+/// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given. For example, a
+/// function no longer imports the name of a table, but its published version still has that name in its environment.
 fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
     let held = holds::with(record, now, Some(users));
 

@@ -14,7 +14,7 @@ use crate::references::imports::Reads;
 use crate::revision::{Revision, required_resources};
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
-use crate::state::OutputRead;
+use crate::state::{CfnImport, Import, OutputRead};
 use crate::state::{Provenance, Record};
 
 /// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
@@ -54,9 +54,8 @@ impl Producers {
             let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
             // An export may have moved since it was imported, so whoever has its name now counts as a
             // producer too.
-            let names = reads.imports.iter().map(super::super::state::references::Import::export);
-            let names =
-                names.chain(reads.cfn_imports.iter().map(super::super::state::references::CfnImport::export));
+            let names = reads.imports.iter().map(Import::export);
+            let names = names.chain(reads.cfn_imports.iter().map(CfnImport::export));
             let owners = names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
             let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
             let root = lock_of(key);

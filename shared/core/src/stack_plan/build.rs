@@ -12,7 +12,7 @@ use super::masked;
 use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
-use super::restoration::{Earlier, ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
+use super::restoration::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
 use super::snapshots::{Capture, Freshness};
 use super::validation::{
     check_length, check_missing_stack, check_names, check_parts, check_service_only, place,
@@ -387,38 +387,58 @@ impl Planner<'_> {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
 
-        // `if_it_fits` is `None` if the logical id has the right resource already.
-        let (state, if_it_fits) = match restoration.earlier(address, self.record) {
-            None => match self.record.view(address).filter(|state| restoration.has(address, state)) {
-                Some(current) => (current, None),
-                None => return Ok(None),
-            },
-            Some(earlier) if earlier.state().type_name() != change.schema.type_name => {
-                return Ok(None);
+        let earlier = restoration.earlier(address, self.record);
+        let Some(earlier) = earlier else {
+            // The logical id may still have the resource of the earlier deploy. Then nothing returns, but that must not be replaced.
+            if let Some(current) = self.record.view(address)
+                && restoration.has(address, current)
+                && is_certain
+                && let RequiredChange::Replace { because } =
+                    (PropertyChange { before: current.properties(), ..change }).required()
+            {
+                return refusal(no_longer_fits(current, &because));
             }
-            Some(earlier) if !earlier.can_return() => return refusal(cannot_return(earlier.state())),
-            Some(earlier) if !earlier.has_properties() => return Ok(Some(earlier.state())),
-            Some(earlier) => (earlier.state(), Some(earlier.state())),
+            return Ok(None);
         };
 
-        match (PropertyChange { before: state.properties(), ..change }).required() {
-            RequiredChange::Replace { .. }
-                if is_certain
-                    && restoration.earlier(address, self.record).is_some_and(Earlier::is_dispensable) =>
-            {
-                Ok(None)
-            }
-            RequiredChange::Replace { because } if is_certain => refusal(no_longer_fits(state, &because)),
-            RequiredChange::Replace { because } if if_it_fits.is_some() && holds_data(state.type_name()) => {
-                self.warnings.borrow_mut().push(format!(
-                    "`{}` returns only if {} of `{address}` gets its earlier value, which the deploy will tell",
-                    state.id(),
-                    because.join(", ")
-                ));
-                Ok(if_it_fits)
-            }
-            _ => Ok(if_it_fits),
+        let state = earlier.state();
+        if state.type_name() != change.schema.type_name {
+            return Ok(None);
         }
+        if !earlier.can_return() {
+            return refusal(cannot_return(state));
+        }
+
+        // Of some earlier resources, only the id is known. The deploy finds out whether they fit.
+        if !earlier.has_properties() {
+            return Ok(Some(state));
+        }
+
+        // The resource fits if an update can bring it to the template.
+        let RequiredChange::Replace { because } =
+            (PropertyChange { before: state.properties(), ..change }).required()
+        else {
+            return Ok(Some(state));
+        };
+
+        // It does not fit. The rollback goes on without it only if the app does not need its data, and it stays in AWS.
+        if is_certain {
+            return if earlier.is_dispensable() {
+                Ok(None)
+            } else {
+                refusal(no_longer_fits(state, &because))
+            };
+        }
+
+        // It may fit once all values are known.
+        if holds_data(state.type_name()) {
+            self.warnings.borrow_mut().push(format!(
+                "`{}` returns only if {} of `{address}` gets its earlier value, which the deploy will tell",
+                state.id(),
+                because.join(", ")
+            ));
+        }
+        Ok(Some(state))
     }
 
     /// Plans the step in which an earlier resource takes the place of the one that a logical id has now, if it has any.
@@ -439,8 +459,9 @@ impl Planner<'_> {
         Ok(Step { restores: Some(earlier.id().to_owned()), ..step })
     }
 
-    /// Says whether a snapshot has to be made anew for its sources. Returns `None` for other resources, and for a pinned snapshot.
-    /// That gets a warning if it is outdated, unless it `is_replaced` for another reason.
+    /// Says whether a snapshot has to be made anew. A snapshot is a resource that captures others, its sources, as a version captures
+    /// its Lambda function. Returns `None` for other resources, and for a snapshot that is pinned, which means that the app keeps
+    /// its earlier state on purpose. That gets a warning if it is outdated, unless it `is_replaced` for another reason.
     fn freshness(
         &self,
         address: &ResourceAddress,

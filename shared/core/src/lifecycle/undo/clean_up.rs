@@ -140,14 +140,19 @@ impl Rollback<'_> {
             return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
         }
 
+        // The resource is the current one of its logical id, which had none before the run.
         if !own.is_pending {
             return self.undo_create(id, &own.state).await;
         }
+
+        // A failed create has left the resource. It is deleted only if something proves that this stack has made it.
         if own.remnant().is_some() {
             return Ok(engine.throw_away(&own).await?.into());
         }
 
-        // If its delete fails, a later create may remove it. But a store may have got data, so that would be taken into use again.
+        // What is left is a replacement whose place the old resource has got back. It is marked like the remnant of a failed create, so
+        // that a later create of its name may remove it if this delete fails. A resource that holds data gets no such mark, because
+        // it may have got data by now. A later deploy uses that one again.
         if !holds_data(&step.type_name) {
             own.state.change_own(|own| own.remnant.set(Some(Remnant::Proven)));
             engine.change(own.becomes(own.state.clone())).await?;
@@ -170,10 +175,12 @@ impl Rollback<'_> {
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
 
-        // The run has taken an existing resource into use again. That goes back to where it came from.
+        // The run has not created the resource, but has revived one that waited for its delete. That waits again.
         if let Some(earlier) = earlier_delete(self.plan, address, state) {
             return self.undo_revival(address, earlier, own.leaves()).await;
         }
+
+        // The same for one that an earlier deploy had retained. It leaves the record again, and stays in AWS.
         if has_returned(self.plan, address, state) {
             finish!(self.restore_retained(address).await?);
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
@@ -188,12 +195,15 @@ impl Rollback<'_> {
         let is_retained =
             state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address);
 
+        // Some custom resources only delete another resource, such as a log group, when they are deleted themselves. Their handler
+        // is not called, because it does not tell whether that other resource has existed before the run.
         if deleted_target(state).is_some() {
-            // Its handler does not tell whether the resource that it would delete has existed before.
             return self.engine.dispose(&own, DeletionPolicy::Retain).await;
         }
+
+        // The create of an API deployment has pointed a stage at it. The stage goes back to a deployment that stays, and this one
+        // leaves the record, because no update could give it the stage again.
         if is_retained && served_stage(state).is_some() {
-            // The next deploy cannot continue with it, because only a create takes the stage.
             finish!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
             return self.engine.dispose(&own, DeletionPolicy::Retain).await;
         }

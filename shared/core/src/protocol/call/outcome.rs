@@ -82,10 +82,12 @@ pub(super) fn put_states(changes: &mut [Change]) -> impl Iterator<Item = &mut Re
         .filter_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })
 }
 
-/// Returns the physical id of a resource with this identifier, in the form that its state says.
+/// Returns the physical id to put on record. For a resource of Cloud Control, that is its identifier there. For one that direct
+/// calls have made, it is what `Ref` returns, such as the URL of a queue.
 fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     let type_name = state.type_name();
-    // A name that `Ref` returns only without a certain property would not tell which resource it is.
+
+    // For a few types, what `Ref` returns depends on whether a property is set. Such a value may not identify the resource.
     let is_reference = !schema::is_custom(type_name) && facts(type_name).reference_without.is_none();
     if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
         schema::reference(type_name, identifier, &state.model()).into()

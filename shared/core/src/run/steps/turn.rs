@@ -83,12 +83,15 @@ impl Planned {
         self
     }
 
-    /// Returns the plan with what the handshake has found out.
+    /// Returns the plan with what its stack has found in the records of other stacks, after it has announced its changes (the
+    /// [handshake](crate::protocol::handshake)).
     #[must_use]
     pub fn after_handshake(mut self, handshake: HandshakeResult) -> Self {
         let plan = &mut self.plan;
         plan.warnings.extend(handshake.warnings);
         plan.coordination.exports_of_replaced = handshake.replaced;
+
+        // Consumers hold these values of exports without knowing which resources they name, so the record has to remember them.
         if let Some(untraced) = handshake.untraced {
             plan.untraced = untraced;
         }
