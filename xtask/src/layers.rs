@@ -50,7 +50,8 @@ fn check_order(folder: &str, block: usize) {
         let Some(file) = path.strip_prefix(folder).and_then(|rest| rest.strip_suffix(".rs")) else {
             continue;
         };
-        if ["lib", "compatibility"].contains(&file) || file.ends_with("tests") || file.ends_with("testing") {
+        let is_test = file.ends_with("tests") || file.contains("/tests/") || file.ends_with("testing");
+        if is_test || ["lib", "compatibility"].contains(&file) {
             continue;
         }
         let modules: Vec<&str> = file.trim_end_matches("/mod").split('/').collect();

@@ -36,7 +36,10 @@ fn declaration<'i>(items: &'i [String], start: &str, rest: &str) -> Option<Captu
 /// Describes the JSON of a Rust type, and adds the structs that it names to `sections`.
 fn json_type(rust: &str, items: &[String], sections: &mut Vec<String>) -> String {
     let (name, inner) = rust.strip_suffix('>').and_then(|rest| rest.split_once('<')).unwrap_or((rust, ""));
-    let inner = inner.trim_start_matches("String, ");
+    // The key of a map is always a string in JSON, so only the type of its values counts.
+    let is_map = matches!(name, "BTreeMap" | "IndexMap");
+    let inner = inner.split_once(", ").filter(|_| is_map).map_or(inner, |(_, values)| values);
+
     match name {
         "Field" | "Option" | "Box" | "Verbatim" => json_type(inner, items, sections),
         "List" | "Vec" | "BTreeSet" => format!("list of {}", json_type(inner, items, sections)),
@@ -44,8 +47,9 @@ fn json_type(rust: &str, items: &[String], sections: &mut Vec<String>) -> String
         "Object" | "Map" | "Origin" => "object".to_owned(),
         "Value" => "JSON".to_owned(),
         "bool" => "boolean".to_owned(),
-        "u32" | "u64" | "i64" => "number".to_owned(),
-        "String" | "Digest" | "RoleArn" | "StackName" => "string".to_owned(),
+        "u32" | "u64" | "i64" | "Timestamp" => "number".to_owned(),
+        "String" | "Digest" | "RoleArn" | "StackName" | "ResourceAddress" | "ExportName" | "PhysicalId"
+        | "ResourceType" | "LogicalId" | "StackPath" => "string".to_owned(),
         _ if declaration(items, &format!("enum {name}"), " ").is_some() => "string".to_owned(),
         _ => {
             let newtype = || declaration(items, &format!("struct {name}"), r"\(pub (.*)\);");

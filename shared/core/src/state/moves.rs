@@ -17,7 +17,7 @@ use crate::name::StackName;
 #[serde(rename_all = "camelCase")]
 pub struct ResourceLocation {
     pub stack: StackName,
-    /// See [`Self::address`]. It is empty where a mapping file names a whole stack.
+    /// In a nested stack, the path of that stack comes first. It is empty where a mapping file names a whole stack.
     pub logical_id: String,
 }
 

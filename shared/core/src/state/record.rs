@@ -40,7 +40,7 @@ pub struct Record {
     version: u64,
     stack_name: Field<String>,
     region: Field<String>,
-    /// A stored record has the resource states of its own stack. In memory, that of a root has those of the whole [tree](super::tree).
+    /// The resource states by logical id. Those of nested stacks are in their own records.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) resources: Field<IndexMap<ResourceAddress, ResourceState>>,
     #[serde(deserialize_with = "Field::strict")]
@@ -177,7 +177,7 @@ pub struct Deploy {
     pub app: Option<AppMembership>,
     /// The alarms that deploys of the stack watch.
     pub rollback_triggers: Option<RollbackTriggers>,
-    /// When the stack expires, in milliseconds since 1970. See also [`Self::expiry`].
+    /// When the stack expires, in milliseconds since 1970.
     pub expires_at: Option<i64>,
     /// The fields of later versions of cdkd.
     #[serde(flatten)]

@@ -239,29 +239,49 @@ mod tests {
         let of = |stack: &str| Error::new(Code::StackLocked, "m").detail("stack", stack);
         let table = [
             (&one[..], plain.clone(), "A:failed:Attempt(Failed)"),
-            (&one, Error::new(Code::DataLossRefused, "m"), "A:failed:Truth"),
-            (&one, Error::new(Code::RefusedByRule, "m"), "A:failed:Truth"),
+            (&one, Error::new(Code::DataLossRefused, "m"), "A:failed:JournalWithoutClaims"),
+            (&one, Error::new(Code::RefusedByRule, "m"), "A:failed:JournalWithoutClaims"),
             (&one, failure("rolledBack"), "A:rolledBack:Attempt(RolledBack)"),
-            (&three, plain.clone(), "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth"),
-            (&three, of("B"), "A:notStarted:Truth B:failed:Truth C:notStarted:Truth"),
+            (
+                &three,
+                plain.clone(),
+                "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:notStarted:JournalWithoutClaims",
+            ),
+            (
+                &three,
+                of("B"),
+                "A:notStarted:JournalWithoutClaims B:failed:JournalWithoutClaims C:notStarted:JournalWithoutClaims",
+            ),
             (
                 &three,
                 of("B").detail("region", "us-east-1"),
-                "A:notStarted:Truth B:failed:Truth C:notStarted:Truth",
+                "A:notStarted:JournalWithoutClaims B:failed:JournalWithoutClaims C:notStarted:JournalWithoutClaims",
             ),
             (
                 &three,
                 of("B").detail("region", "eu-west-1"),
-                "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth",
+                "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:notStarted:JournalWithoutClaims",
             ),
-            (&three, of("X"), "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth"),
+            (
+                &three,
+                of("X"),
+                "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:notStarted:JournalWithoutClaims",
+            ),
             (
                 &three,
                 plain.clone().place(&crate::TemplateLocation::stack("C")),
-                "A:notStarted:Truth B:notStarted:Truth C:failed:Attempt(Failed)",
+                "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:failed:Attempt(Failed)",
             ),
-            (&midway, plain, "A:deployed:Truth B:failed:Attempt(Failed) C:notStarted:Truth"),
-            (&midway, of("A"), "A:deployed:Truth B:failed:Attempt(Failed) C:notStarted:Truth"),
+            (
+                &midway,
+                plain,
+                "A:deployed:JournalWithoutClaims B:failed:Attempt(Failed) C:notStarted:JournalWithoutClaims",
+            ),
+            (
+                &midway,
+                of("A"),
+                "A:deployed:JournalWithoutClaims B:failed:Attempt(Failed) C:notStarted:JournalWithoutClaims",
+            ),
             (&[], of("A"), ""),
         ];
         for (parts, error, expected) in table {
