@@ -18,7 +18,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::adoption::{Survey, how_to_undo, list_obstacles};
+use cdkd_core::run::documents::adoption::{Survey, UNFINISHED_STACKS, how_to_undo, list_obstacles};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -87,8 +87,10 @@ async fn add_undo_hint(error: Error, invocation: &Invocation, stacks: &[StackTre
     if unfinished.is_empty() {
         return error;
     }
+
     let retry_hint = error.hint_text().unwrap_or("start the adoption again").to_owned();
-    error.hint(format!("{retry_hint}; {}", how_to_undo(&unfinished.join(" "), stack.region.as_str())))
+    let undo_hint = how_to_undo(&unfinished.join(" "), stack.region.as_str());
+    error.hint(format!("{retry_hint}; {undo_hint}")).detail(UNFINISHED_STACKS, unfinished)
 }
 
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {

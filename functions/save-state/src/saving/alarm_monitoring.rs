@@ -70,5 +70,5 @@ pub(crate) async fn report(
     let report = RollbackReport::new(run, stacks, &prepared.staged);
     invocation.runs.documents(&RollbackReport::run_of(run)).write(&report).await?;
     invocation.aws.executions.start(&invocation.settings.region, &report.execution, &report.input).await?;
-    Ok(error.hint(report.hint()))
+    Ok(report.add_to(error))
 }

@@ -11,7 +11,7 @@ use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, Options};
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::documents::adoption::how_to_undo;
+use cdkd_core::run::documents::adoption::{UNFINISHED_STACKS, how_to_undo};
 use cdkd_core::schema;
 use cdkd_core::stack_plan::Operation;
 use cdkd_core::template::for_cloudformation::texts::outside_ascii;
@@ -139,11 +139,11 @@ fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
 
 /// Adds to an error how to undo the adoption, if it has begun to change any of the stacks.
 async fn add_undo_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
-    let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
-    let retry_hint = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
-    if retry_hint.contains("cdkdctl release") {
+    if error.details.contains_key(UNFINISHED_STACKS) {
         return error;
     }
+
+    let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
     let mut unfinished = Vec::new();
     for key in stacks.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
         if client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted) {
@@ -153,6 +153,8 @@ async fn add_undo_hint(error: Error, client: &Client, stacks: &NamedStacks) -> E
     if unfinished.is_empty() {
         return error;
     }
+
+    let retry_hint = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
     error.hint(format!("{retry_hint}; {}", how_to_undo(&unfinished.join(" "), region)))
 }
 

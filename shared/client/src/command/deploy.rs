@@ -9,6 +9,7 @@ use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
 use cdkd_core::render::result::{AssetCounts, ResultView};
+use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
 use clap::Args;
 
 use crate::approve::{Approver, LEVELS, deploy, level};
@@ -186,19 +187,20 @@ impl Deploy {
 
 /// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
 ///
-/// Only an earlier installation rolls back in a run of its own. Otherwise the hint says already how the rollback has ended.
+/// Only an earlier installation rolls back in a run of its own. Otherwise the error says already how the rollback has ended.
 async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> Error {
     let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
         return error;
     };
-    if error.hint.as_ref().is_some_and(|hint| hint.starts_with("the rollback has")) {
+    if error.details.contains_key(RollbackReport::OUTCOME) {
         return error;
     }
+
     terminal.note(&error.message);
     let Ok(ended) = follow(client, execution, terminal).await else { return error };
     terminal.note(show::summary(&ended.view, terminal).trim_end());
     let hint = ended.error.map_or_else(
-        || "the rollback has succeeded, and the stacks are as they were before".to_owned(),
+        || RollbackReport::SUCCESS.to_owned(),
         |why| format!("the rollback has failed, and `cdkdctl rollback` tries it again: {}", why.message),
     );
     error.hint(hint)

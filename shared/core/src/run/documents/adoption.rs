@@ -203,6 +203,9 @@ pub fn list_obstacles(obstacles: Vec<Error>) -> Result<()> {
     Err(error.with_message(message).hint("remove all of them, and start the adoption again"))
 }
 
+/// The detail of an error that lists the stacks whose adoption is unfinished. The hint of such an error says how to undo it.
+pub const UNFINISHED_STACKS: &str = "unfinishedStacks";
+
 /// Returns the part of a hint that says how to undo an unfinished adoption of some stacks.
 pub fn how_to_undo(stacks: &str, region: &str) -> String {
     format!("`cdkdctl release {stacks} --region {region}` undoes an unfinished adoption")

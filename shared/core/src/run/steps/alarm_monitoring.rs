@@ -101,6 +101,8 @@ document!(RollbackReport, "report.json", execution);
 impl RollbackReport {
     /// How the name of such a run begins.
     pub const PREFIX: &str = "alarm-";
+    /// The detail of the deploy's error that says whether the rollback has `succeeded` or `failed`.
+    pub const OUTCOME: &str = "rollbackOutcome";
     pub const SUCCESS: &str = "the rollback has succeeded, and the stacks are as they were before";
 
     /// Returns the run that reports on a deploy.
@@ -152,7 +154,13 @@ impl RollbackReport {
         Self { execution: Self::run_of(deploy).execution, input: json!(input), error }
     }
 
-    /// Returns the hint for the error of the deploy.
+    /// Adds to the error of the deploy how the rollback has ended.
+    pub fn add_to(&self, error: Error) -> Error {
+        let outcome = if self.error.is_some() { "failed" } else { "succeeded" };
+        error.hint(self.hint()).detail(Self::OUTCOME, outcome)
+    }
+
+    /// Says in words how the rollback has ended.
     pub fn hint(&self) -> String {
         self.error.as_ref().map(Cause::to_error).map_or_else(
             || Self::SUCCESS.to_owned(),
@@ -183,6 +191,19 @@ mod tests {
             hint(Outcome::DeletesPending, &[]).starts_with("the rollback is not complete in Db (us-east-1):")
         );
         assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("not the earlier one"));
+    }
+
+    #[test]
+    fn the_error_of_the_deploy_says_how_the_rollback_has_ended() {
+        let run = Run::new("arn:machine:deploy-1".into(), "deploy-1".into(), RunOperation::Deploy);
+
+        for (outcome, expected) in [(Outcome::RolledBack, "succeeded"), (Outcome::Failed, "failed")] {
+            let report = RollbackReport::new(&run, &[StackSummary::new(&key("Api"), outcome)], &[]);
+            let error = report.add_to(error_of_stack());
+
+            assert_eq!(error.details()[RollbackReport::OUTCOME], expected);
+            assert_eq!(error.hint_text(), Some(report.hint().as_str()));
+        }
     }
 
     #[test]
