@@ -13,7 +13,12 @@ from .provisioners import Refused
 Model = dict[str, Any]
 
 #: Properties that keep their value if an update lacks them. AWS has about a hundred.
-_KEPT = {"AWS::ECR::Repository": ("ImageTagMutability",), "AWS::Kinesis::Stream": ("RetentionPeriodHours",)}
+_KEPT = {
+    "AWS::ECR::Repository": ("ImageTagMutability",),
+    "AWS::Kinesis::Stream": ("RetentionPeriodHours",),
+    # Source: issue 5004 of go-to-k/cdkd.
+    "AWS::SecretsManager::Secret": ("KmsKeyId",),
+}
 _RUNTIME_FEATURES = ("EKS_RUNTIME_MONITORING", "RUNTIME_MONITORING")
 
 

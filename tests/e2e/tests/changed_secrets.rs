@@ -69,6 +69,42 @@ fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
 }
 
 #[test]
+fn a_secret_leaves_its_key_before_that_is_deleted() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let app = |has_key: bool, version: &str| {
+        let mut resources = json!({
+            "S": { "Type": "AWS::SecretsManager::Secret", "Properties": { "Name": "rekeyed", "GenerateSecretString": { "PasswordLength": 20 } } },
+            "P": setting(&json!(version)),
+        });
+        resources["P"]["DependsOn"] = json!("S");
+        if has_key {
+            resources["Key"] = json!({ "Type": "AWS::KMS::Key" });
+            resources["S"]["Properties"]["KmsKeyId"] = json!({ "Fn::GetAtt": ["Key", "Arn"] });
+        }
+        Stack::with("Rekeyed", &resources)
+    };
+    let ask =
+        |action: &str| api.json(Json::SecretsManager, action, &json!({ "SecretId": "rekeyed" })).unwrap();
+    let has_own_key = || ask("DescribeSecret")["KmsKeyId"].as_str().is_some_and(|key| key.contains(":key/"));
+    world.deploy(app(false, "first"));
+    let value = ask("GetSecretValue")["SecretString"].take();
+
+    world.fail(PARAMETER, "UPDATE", "refused");
+    let failed = world.try_deploy(app(true, "refused"));
+    assert!(!has_own_key());
+    assert!(failed.says("rolledBack"));
+
+    world.deploy(app(true, "second"));
+    assert!(has_own_key());
+
+    world.deploy(app(false, "second"));
+    assert!(!has_own_key());
+    assert_eq!(ask("GetSecretValue")["SecretString"], value);
+    assert_eq!(world.deploy(app(false, "second")).word(), "unchanged");
+}
+
+#[test]
 fn a_rollback_gives_the_user_of_a_hidden_value_what_the_restored_resource_returns() {
     let world = world_of_cloud_control();
     let handler = Handler::new(&world, "hidden-back", |event| {
