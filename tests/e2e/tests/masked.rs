@@ -149,6 +149,42 @@ fn s25_a_damaged_record_heals_without_a_call_or_is_refused() {
 }
 
 #[test]
+fn a_reference_that_a_failed_deploy_has_brought_is_still_a_change_after_a_rotation() {
+    // The typed passwords would be findings for the other tests of a shared account.
+    let world = World::start(Options::default());
+    world.change_settings(&json!({ "s3_settling": 0 }));
+
+    for (name, is_scrubbed) in [("Typed", false), ("TypedAndScrubbed", true)] {
+        let typed = format!("Zq7-typed-into-{name}");
+        let rotated = format!("Zq7-rotated-for-{name}");
+        let reference = format!("{{{{resolve:secretsmanager:masked/{name}}}}}");
+        let secret = format!("masked/{name}");
+        secrets_manager(&world, "CreateSecret", &json!({ "Name": secret, "SecretString": typed }));
+        let resources = |password: &str| json!({ "P": setting(&json!(password)) });
+        world.deploy(Stack::with(name, &resources(&typed)));
+
+        let mut broken = resources(&reference);
+        broken["Bad"] = setting(&json!("{{resolve:secretsmanager:absent}}"));
+        broken["Bad"]["DependsOn"] = json!("P");
+        let fail = || {
+            let failure = world.try_deploy(Stack::with(name, &broken)).refused("SecretNotFound");
+            assert_eq!(failure["details"]["outcome"], "rolledBack", "{failure}");
+        };
+        fail();
+        if is_scrubbed {
+            world.run("cdkd-scrub", &json!({ "stacks": [name] })).output();
+            fail();
+        }
+        assert_eq!(value(&world, name, "P"), typed);
+
+        secrets_manager(&world, "PutSecretValue", &json!({ "SecretId": secret, "SecretString": rotated }));
+        world.deploy(Stack::with(name, &resources(&reference)));
+        assert_eq!(value(&world, name, "P"), rotated);
+        assert_eq!(world.find(&rotated), [""; 0]);
+    }
+}
+
+#[test]
 fn s24_a_secret_that_a_handler_repeats_reaches_its_users_and_goes_with_its_resource() {
     let world = world();
     let name = "Repeated";

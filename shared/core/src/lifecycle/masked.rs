@@ -69,7 +69,8 @@ impl Deploy<'_> {
 
         if !same.is_empty() {
             state.respell(&target.node(), &same, &engine.settings.budget.nonce);
-            engine.change(self.put_with_snapshots(target.address, &state)).await?;
+            let is_wanted = |address: &ResourceAddress| stack_plan::is_wanted_in(self.tree, address);
+            engine.change(engine.put_with_snapshots(target.address, &state, &is_wanted)).await?;
             engine.read_masked_attributes(target.address).await?;
         }
 
@@ -87,25 +88,6 @@ impl Deploy<'_> {
             refuse_loss(step, target, &state, &different, "only the deploy could tell that it has changed")?;
         }
         Ok(())
-    }
-
-    /// Returns the changes that put a respelled state on record, and keep the snapshots of it up to date.
-    fn put_with_snapshots(&self, address: &ResourceAddress, state: &ResourceState) -> Vec<Change> {
-        let before = self.engine.record();
-        let outdated_before: BTreeSet<&ResourceAddress> = snapshots::outdated(&before).collect();
-        let mut after = before.clone();
-        after.put_resource(address, state.clone());
-
-        let mut changes = vec![put(address, state.clone())];
-        for id in snapshots::outdated(&after).filter(|id| !outdated_before.contains(id)) {
-            let Some(mut snapshot) = after.resource(id) else { continue };
-            let needs = snapshot.dependency_list();
-            if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
-                capture.note(&mut snapshot, &after, &|id| stack_plan::is_wanted_in(self.tree, id));
-                changes.push(put(id, snapshot));
-            }
-        }
-        changes
     }
 }
 
@@ -180,6 +162,48 @@ impl Engine<'_> {
             }
         }
         plan
+    }
+
+    /// Ends an undo by putting the stored forms from before the run on record again.
+    ///
+    /// The forms meant the same only at the time of the run. If a reference stayed on record, the next deploy of the same template would
+    /// see no change, although the secret may have been rotated since.
+    pub(super) async fn restore_stored_forms(&self, plan: &Plan) -> Result<()> {
+        let nonce = &self.settings.budget.nonce;
+
+        for step in &plan.applies {
+            let (Some(before), Some(state)) = (&step.before, self.resource(&step.id)) else { continue };
+            let Some(restored) = state.with_forms_of(before, nonce) else { continue };
+
+            // After an undo, no resource on record is about to be deleted.
+            self.change(self.put_with_snapshots(&step.id, &restored, &|_| true)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the changes that put a respelled state on record, and keep the snapshots of it up to date. `is_wanted` says whether a
+    /// resource stays on record.
+    fn put_with_snapshots(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) -> Vec<Change> {
+        let before = self.record();
+        let outdated_before: BTreeSet<&ResourceAddress> = snapshots::outdated(&before).collect();
+        let mut after = before.clone();
+        after.put_resource(address, state.clone());
+
+        let mut changes = vec![put(address, state.clone())];
+        for id in snapshots::outdated(&after).filter(|id| !outdated_before.contains(id)) {
+            let Some(mut snapshot) = after.resource(id) else { continue };
+            let needs = snapshot.dependency_list();
+            if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
+                capture.note(&mut snapshot, &after, is_wanted);
+                changes.push(put(id, snapshot));
+            }
+        }
+        changes
     }
 }
 

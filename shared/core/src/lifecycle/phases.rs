@@ -202,15 +202,21 @@ impl Engine<'_> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
 
-        let plan = self.with_respelled_values(plan);
-        match Box::pin(Rollback::new(self, &plan, options.restoration, scope).run(is_resumed)).await {
-            Ok(End::Unfinished) => Ok(Worked::Unfinished { deletes: 0 }),
-            Err(rollback_error) if is_raised(&rollback_error) => Err(rollback_error),
+        let respelled = self.with_respelled_values(plan);
+        let rollback = Rollback::new(self, &respelled, options.restoration, scope);
+        let rollback_error = match Box::pin(rollback.run(is_resumed)).await {
+            Ok(End::Unfinished) => return Ok(Worked::Unfinished { deletes: 0 }),
+            Err(rollback_error) if is_raised(&rollback_error) => return Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
-            _ if scope == UndoScope::Restore => Ok(Worked::Restored(error)),
-            Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
+            _ if scope == UndoScope::Restore => return Ok(Worked::Restored(error)),
+            end => end.err(),
+        };
+        Box::pin(self.restore_stored_forms(plan)).await?;
+
+        match rollback_error {
+            None => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
             // The first error is the one reported. What could not be undone is on record as it is.
-            Err(rollback_error) => {
+            Some(rollback_error) => {
                 Ok(Worked::Failed(error.detail("rollback", rollback_error.cause()), UnfinishedState::Failed))
             }
         }

@@ -49,7 +49,7 @@ pub(crate) struct OwnMetadata {
     pub attribute_store: Field<String>,
     /// The references in the properties come from the template. Without this, an earlier scrub may have written them.
     pub references_are_sent: Field<bool>,
-    /// The JSON pointers of properties that have got another stored form for the same value. An undo leaves them as they are.
+    /// The JSON pointers of properties that have got another stored form for the same value. An undo takes that back without a call.
     pub respelled: List<String>,
     /// The nonce of the run that has done that.
     pub respelled_by: Field<String>,

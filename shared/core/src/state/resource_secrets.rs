@@ -94,6 +94,24 @@ impl ResourceState {
         });
     }
 
+    /// Takes back what the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
+    ///
+    /// Returns `None` if the run has respelled nothing, or if the resource is not as before in some other way.
+    pub(crate) fn with_forms_of(&self, earlier: &Self, nonce: &str) -> Option<Self> {
+        let pointers = self.respelled_by(nonce);
+        if pointers.is_empty() || !self.is_same_resource(earlier) {
+            return None;
+        }
+
+        let mut state = self.clone();
+        state.respell(&earlier.lifted(), &pointers, nonce);
+        state.change_own(|own| {
+            own.respelled.clone_from(&earlier.own().respelled);
+            own.respelled_by.clone_from(&earlier.own().respelled_by);
+        });
+        (state.properties() == earlier.properties()).then_some(state)
+    }
+
     /// Returns the JSON pointers that the run with this nonce has [respelled](Self::respell).
     pub(crate) fn respelled_by(&self, nonce: &str) -> Vec<String> {
         if self.own().respelled_by.as_str() != Some(nonce) {
