@@ -244,6 +244,37 @@ fn a_revert_undoes_what_people_have_changed_and_deploys_nothing_else() {
 }
 
 #[test]
+fn a_revert_brings_a_deleted_function_back_to_the_log_group_that_is_named_after_it() {
+    let world = world();
+    let api = world.aws.api();
+    let stack = "DriftLogGroup";
+    let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
+    let function = json!({
+        "Role": { "Fn::GetAtt": ["Role", "Arn"] }, "Runtime": "python3.12", "Handler": "index.handle",
+        "Code": { "ZipFile": "def handle(event, context): pass" },
+    });
+    let resources = json!({
+        "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } },
+        "Function": { "Type": "AWS::Lambda::Function", "Properties": function },
+        "Logs": { "Type": "AWS::Logs::LogGroup", "Properties": { "LogGroupName": { "Fn::Sub": "/aws/lambda/${Function}" } } },
+    });
+    world.deploy(Stack::with(stack, &resources));
+
+    let name = world.physical_id(stack, "Function");
+    let group = format!("/aws/lambda/{name}");
+    let path = format!("/2015-03-31/functions/{name}");
+    api.json(Json::Logs, "CreateLogStream", &json!({ "logGroupName": group, "logStreamName": "marker" }))
+        .unwrap();
+    api.rest_ok("lambda", Method::DELETE, &path, &[], &[]).unwrap();
+
+    run(api, &["drift", stack, "--revert", "--yes"]).shows("1 created");
+
+    api.rest_ok("lambda", Method::GET, &path, &[], &[]).unwrap();
+    let streams = api.json(Json::Logs, "DescribeLogStreams", &json!({ "logGroupName": group })).unwrap();
+    assert_eq!(streams["logStreams"][0]["logStreamName"], "marker");
+}
+
+#[test]
 fn what_is_accepted_goes_on_record_and_the_next_deploy_undoes_it() {
     let world = world();
     let app = || {

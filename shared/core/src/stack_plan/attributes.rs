@@ -143,6 +143,19 @@ impl Creation {
         is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
     }
 
+    /// Returns the name that the resource gets back after somebody has deleted it, if its `Ref` is that name. `former_names` are the
+    /// generated names that its logical id has had, by type.
+    pub fn former_reference(&self, former_names: &Value) -> Option<Node> {
+        let name = former_names.get(self.type_name.as_str())?.as_str()?;
+        let schema = schema::lookup(&self.type_name)?;
+        let property = &schema.name.as_ref()?.property;
+
+        let is_generated = self.desired.get(property).is_none();
+        let is_identifier = schema.primary_identifier == [PropertyPath::new([property.as_str()])];
+        let is_reference = schema::reference(&self.type_name, name, &self.desired) == name;
+        (is_generated && is_identifier && is_reference).then(|| Node::text(name))
+    }
+
     /// Returns the value of an attribute that repeats a property. Names and versions stay unknown, because AWS may rewrite them.
     pub fn attribute(&self, name: &str) -> Option<Node> {
         let value = self.desired.get(name).filter(|value| value.is_string() && is_plain(value))?;
@@ -262,6 +275,22 @@ mod tests {
             Update { desired, changed, likelihood: None, changes_arn: false }.attribute(&state, "Value"),
             Stays
         );
+    }
+
+    #[test]
+    fn a_former_name_tells_the_reference_only_where_that_is_the_name() {
+        let function = "AWS::Lambda::Function";
+        let table = [
+            (function, json!({}), Some(Node::text("former"))),
+            (function, json!({ "FunctionName": "given" }), None),
+            ("AWS::SQS::Queue", json!({}), None),
+            ("AWS::SNS::Topic", json!({}), None),
+        ];
+        for (type_name, desired, expected) in table {
+            let creation = Creation { type_name: type_name.into(), desired, likelihood: None };
+            assert_eq!(creation.former_reference(&json!({ type_name: "former" })), expected, "{type_name}");
+            assert_eq!(creation.former_reference(&json!({ "AWS::Other::Type": "former" })), None);
+        }
     }
 
     #[test]

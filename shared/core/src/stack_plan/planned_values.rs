@@ -3,6 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
+use serde_json::{Map, Value};
+
 use super::attributes::{Creation, Outlook, Update};
 use super::recorded::{attribute, can_be_read, pending, reference};
 use super::{Operation, Plan, Step};
@@ -31,6 +33,8 @@ pub(super) enum PlannedChange {
 /// The resources as they will be after a run, as far as that is known.
 pub(crate) struct PlannedResources<'a> {
     record: &'a Record,
+    /// The generated names of resources that were deleted by hand, by logical id and type.
+    former_names: Map<String, Value>,
     planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
     updates: RefCell<HashMap<ResourceAddress, Update>>,
     creations: RefCell<HashMap<ResourceAddress, Creation>>,
@@ -44,6 +48,7 @@ impl<'a> PlannedResources<'a> {
     pub(super) fn nothing(record: &'a Record) -> Self {
         Self {
             record,
+            former_names: record.deploy().map(|deploy| deploy.former_names).unwrap_or_default(),
             planned_changes: RefCell::default(),
             updates: RefCell::default(),
             creations: RefCell::default(),
@@ -108,6 +113,14 @@ impl<'a> PlannedResources<'a> {
         (!self.is_unknown(creation.likelihood)).then_some(value)
     }
 
+    /// Returns the `Ref` of a resource that is created again under its former name, unless that counts as unknown. Its users keep their
+    /// steps, which check the name.
+    fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
+        let former_names = self.former_names.get(address.as_str())?;
+        let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
+        (!self.is_unknown([ChangeLikelihood::Unexpected])).then_some(name)
+    }
+
     /// Notes that the evaluation uses a value which may change, and returns whether that counts as unknown.
     fn is_unknown(&self, from: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
         let Some(from) = from.into_iter().min() else { return false };
@@ -127,7 +140,7 @@ impl Resources for PlannedResources<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         let planned_change = self.planned_change(address);
         let Some(state) = self.record.view(address) else {
-            return pending(address, None);
+            return self.former_reference(address).unwrap_or_else(|| pending(address, None));
         };
         if planned_change == PlannedChange::New {
             return pending(address, None);
