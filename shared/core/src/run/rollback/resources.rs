@@ -351,11 +351,12 @@ impl<'p> Past<'p> {
                     .listed()
                     .is_some_and(|listed| listed.values().any(|listed| *listed == identity_of(state)))
             };
+            // What an undone run has created here is no longer the resource that had come.
+            let is_created_here = way.last_step == Some(Operation::Create);
+            let keeps_place =
+                |stack: &&Returning| has_place(stack) && (stack.listed().is_none() || is_created_here);
             let stays = self.stacks.values().copied().any(is_listed)
-                || self
-                    .stacks
-                    .get(&now.stack)
-                    .is_some_and(|stack| stack.listed().is_none() && has_place(stack));
+                || self.stacks.get(&now.stack).is_some_and(keeps_place);
             if stays {
                 continue;
             }

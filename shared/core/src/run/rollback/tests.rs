@@ -491,6 +491,16 @@ fn a_resource_of_the_deploy_is_found_wherever_it_has_gone() {
 }
 
 #[test]
+fn a_resource_that_was_created_again_has_not_come_from_another_stack() {
+    let mut arrival = moved("Gone.X", "A.X");
+    arrival["found"] = json!({ "X": identity_of(&queue("first")) });
+    let undone = [arrival, planned("delete", "X"), planned("create", "X")];
+
+    assert!(restoration(&[stack("A", &["X"], &[("X", "second")], &undone)], &Given::new()).is_ok());
+    assert!(restoration(&[stack("A", &["X"], &[("X", "second")], &undone[..1])], &Given::new()).is_err());
+}
+
+#[test]
 fn entries_of_20285cab_tell_the_resources_by_their_moves() {
     let resources = |stacks: &[(RecordKey, Returning)]| {
         restoration(stacks, &Given::new()).map(|restoration| json!(restoration.resources))
