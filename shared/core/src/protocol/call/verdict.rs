@@ -11,6 +11,7 @@ use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 use crate::services::Operation;
+use crate::services::lambda_version::equal_version;
 
 /// Returns the attributes of a resource that are kept: those that AWS set and those that name the resource.
 /// Secrets that AWS generated are masked.
@@ -246,6 +247,9 @@ pub(crate) fn failed_call(
         }
         _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => {
             "an earlier delete of this resource has failed, so CloudFormation cannot update its stack: replace it, by a new name or with `--recreate`"
+        }
+        "AlreadyExists" if equal_version(message).is_some() => {
+            "Lambda publishes a version only after a change: change anything in the function, such as its description; if the version has only got another logical id, deploy with `--moves auto`"
         }
         "AlreadyExists" => {
             "a resource with that name exists: rename one of them, or take it over with `--adopt`; if it has only got another logical id, deploy with `--moves auto`"
