@@ -129,6 +129,7 @@ async fn add(
     let UploadedZip { object: ZipObject { key, etag, .. }, directory: index, .. } = zip;
     // All entries share the object, because there may be a hundred thousand.
     let whole = Rc::new(Object { key, etag, content });
+
     let mut links = Vec::new();
     for entry in index.entries().chain(index.folders()).filter(|entry| is_within(&entry.path, asset)) {
         let (offset, len) = index.entry_range(entry);
@@ -146,6 +147,7 @@ async fn add(
             tree.file(entry.path.clone(), held);
         }
     }
+
     links.sort_by_key(|(_, (offset, _))| *offset);
     let ranges: Vec<(u64, u64)> = links.iter().map(|(_, range)| *range).collect();
     let whole = &*whole;
@@ -157,6 +159,7 @@ async fn add(
             .await?;
         Ok::<_, Error>((span, bytes))
     });
+
     let mut reads = stream::iter(reads).buffer_unordered(2);
     while let Some((span, bytes)) = reads.try_next().await? {
         for (entry, (offset, _)) in links.get(span.items).unwrap_or_default() {

@@ -126,12 +126,14 @@ impl Findings {
         destroy: Option<DestroyOutlook>,
     ) -> Result<ExecutionOutput> {
         let Self { plans, shown, warnings, notices: verdicts, refusals, plan_id } = self;
+
         let summary = |(plan, view): (&PlanDocument, &StackView)| StackSummary {
             changes: Some(view.changes),
             counts: Some(plan.counts),
             ..StackSummary::new(&RecordKey::new(plan.stack.clone(), plan.region.clone()), Outcome::Planned)
         };
         let summaries: Vec<StackSummary> = plans.iter().zip(&shown).map(summary).collect();
+
         let notices = [&config.notices[..], &verdicts].concat();
         let documents = invocation.runs.documents(run);
         let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
@@ -141,6 +143,7 @@ impl Findings {
             documents.write_of(&StackRef::from(&summary.key()), plan).await?;
             warnings.extend(plan.warnings.iter().cloned());
         }
+
         let response = ExecutionOutput {
             outcome: Outcome::Planned,
             stacks: summaries.clone(),
@@ -152,6 +155,7 @@ impl Findings {
             refusals: first_items(&refusals).into_iter().map(Cause::abridged).collect(),
             destroy: destroy.as_ref().map(DestroyOutlook::abridged),
         };
+
         let text = if let Some(outlook) = &destroy {
             render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &verdicts].concat())
         } else {
@@ -169,6 +173,7 @@ impl Findings {
             )
         };
         invocation.runs.write_text(&run.document(TEXT), text).await?;
+
         let whole = RunResult {
             run: run.without_documents(),
             response: Some(response.clone()),

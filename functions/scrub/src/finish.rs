@@ -109,18 +109,21 @@ async fn remember(
             by_region.entry(&key.region).or_default().push(one);
         }
     }
+
     let all_examined = plan.all
         && examined.iter().all(|examined| examined.outcome != Outcome::NotExamined && !examined.postponed);
     let home = &invocation.settings.region;
     if all_examined {
         by_region.entry(home).or_default();
     }
+
     for (region, examined) in by_region {
         let index = if uncorrected.contains(region) {
             BTreeSet::new()
         } else {
             index_versions(invocation, region).await?
         };
+
         let place = clean::place(&invocation.settings.prefix, region);
         invocation
             .state

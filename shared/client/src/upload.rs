@@ -481,6 +481,7 @@ impl Client {
         let upload = create.expected_bucket_owner(&self.account).send().await;
         let id =
             &upload.map_err(|error| self.explain(Failure::of(&error), doing))?.upload_id.unwrap_or_default();
+
         let part = |number, e_tag| CompletedPart::builder().part_number(number).set_e_tag(e_tag).build();
         let copied = async {
             let Some((earlier, length)) = earlier else { return Ok(None) };
@@ -491,9 +492,11 @@ impl Client {
             let copied = copy.send().await.map_err(|error| Error::of_sdk(&error, doing))?;
             Ok(Some(part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
         };
+
         let total = rest.size()?;
         let mut meter = Meter { doing: "uploading", done: 0, total, report };
         meter.add(0);
+
         // A part is read when its turn comes.
         let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(PART));
         let sends = numbers.map(move |(number, _)| {
@@ -510,6 +513,7 @@ impl Client {
             meter.add(length);
             part
         });
+
         let (copied, uploaded): (_, Vec<_>) = tokio::try_join!(copied, uploaded.try_collect())?;
         let parts =
             CompletedMultipartUpload::builder().set_parts(Some(copied.into_iter().chain(uploaded).collect()));

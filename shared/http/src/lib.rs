@@ -157,6 +157,7 @@ pub async fn send(
                 }))
             }
         });
+
     operation = match service {
         Some(service) => operation.runtime_plugin(signature(config, service)),
         None => operation.no_auth(),
@@ -173,6 +174,7 @@ pub async fn send(
     if let Some(sleep) = config.sleep_impl() {
         operation = operation.sleep_impl(sleep);
     }
+
     operation.build().invoke(request).await.map_err(|error| {
         let failure = Failure::of(&error);
         if lost.0.load(Ordering::Relaxed) { failure.after_lost_response() } else { failure }

@@ -110,9 +110,11 @@ impl Line {
             Some(earlier) => new.continuing(earlier),
             None => new,
         };
+
         let mut before: Vec<WaitingRun> = self.before.iter().map(|(_, other)| other.clone()).collect();
         let mut asked = BTreeMap::new();
         let mut locked = None;
+
         // `decide` makes no requests. Each round fetches the one fact that it asks for, until it has a
         // result.
         loop {

@@ -161,6 +161,7 @@ impl<'i> Handlers<'i> {
         let node = Node::from_document(&intent.body)?;
         let (bucket, object) = self.locate(&key);
         let url = response_url(&self.0.aws.store.client(&bucket).await?, &bucket, object).await?;
+
         let (_, logical_id) = intent.address.parts();
         let mut handler = Err(Error::new(Code::InternalError, "a call of a handler has no properties"));
         let event = secrets.body(&node, &intent.versions, |body| {
@@ -186,18 +187,21 @@ impl<'i> Handlers<'i> {
                 body.insert("PhysicalResourceId".to_owned(), json!(identifier));
             }
         })?;
+
         let (token, seconds) = match handler {
             Ok(handler) => handler,
             Err(error) => return Ok(Err(not_asked(error))),
         };
         let deadline = intent.at + Duration::from_secs(seconds);
         let ticket = Ticket { operation: intent.operation, deadline, key };
+
         // The handler may have been asked before and may have answered since. Then it is not invoked a second
         // time.
         let known = self.read_handler_response(&ticket, run).await?;
         if known.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             return Ok(known);
         }
+
         let response = self.invoke(&token, &event).await;
         Ok(match response {
             Ok(()) => known,

@@ -170,11 +170,13 @@ impl SingleResourceStacks<'_> {
         let mark: String = Digest::of(state.id().as_bytes()).to_string().chars().take(8).collect();
         let name = &single_resource_stack::known_name(type_name, desired)
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
+
         let doing = format!("import a resource of type {type_name}");
         let fail = |status: u16, message: String| {
             Err(refused(&Failure::new(status, "CannotImport", message), &doing))
         };
         let change_set = json!({ "StackName": name, "ChangeSetName": "import" });
+
         while !self.invocation.left(self.margin).is_zero() {
             let found = self.find(name).await?;
             match found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
@@ -214,6 +216,7 @@ impl SingleResourceStacks<'_> {
             }
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
+
         // The next invocation goes on from here.
         fail(500, "CloudFormation has not imported the resource yet".to_owned())
     }
@@ -310,6 +313,7 @@ impl SingleResourceStacks<'_> {
         let stack_of_handle = handle.and_then(|(_, state)| state.stack());
         let own = self.name_of(intent, desired);
         let name = stack_of_handle.unwrap_or(&own);
+
         let mut template = self.template(intent, desired);
         let operation = if let Some((logical_id, state)) = handle {
             let schema = schema::lookup(state.type_name()).unwrap_or_default();
@@ -325,6 +329,7 @@ impl SingleResourceStacks<'_> {
         } else {
             operation
         };
+
         let action = match operation {
             Operation::Create => "CreateStack",
             Operation::Update => "UpdateStack",
@@ -342,6 +347,7 @@ impl SingleResourceStacks<'_> {
             input["StackPolicyDuringUpdateBody"] =
                 single_resource_stack::policy_without_replacement().to_string().into();
         }
+
         let response = loop {
             if *operation != Operation::Delete {
                 let (parameter, source) = self.source(name, &template).await?;
@@ -356,6 +362,7 @@ impl SingleResourceStacks<'_> {
                 response => break response,
             }
         };
+
         let token = |stack: &str| format!("{TOKEN}{}|{type_name}|{stack}", operation.name());
         match response {
             Ok(response) => {
@@ -376,6 +383,7 @@ impl SingleResourceStacks<'_> {
                 if description.ends_with(&single_resource_stack::made_by(mark(client_token))) {
                     return self.follow(&token(name)).await;
                 }
+
                 // It has a resource that was retained.
                 "AlreadyExists".clone_into(&mut failure.code);
                 Err(refused(&failure, &format!("create a resource of type {type_name}")))

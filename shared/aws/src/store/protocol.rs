@@ -69,6 +69,7 @@ impl EffectHandler for LockAndJournal<'_> {
             let bucket = &settings.state_bucket;
             let lock = |key: &RecordKey| key.lock(&settings.prefix);
             let journal = key.journal(&settings.prefix);
+
             Ok(match effect {
                 Effect::ReadLock(of) => Reply::Lock(
                     store

@@ -46,6 +46,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
     let mut assets = Vec::new();
     let mut counts = Counts::default();
     let mut folders = vec![(String::new(), folder.to_path_buf())];
+
     while let Some((prefix, next)) = folders.pop() {
         let is_in_asset = asset_in(&prefix).is_some();
         let is_in_context = contexts.iter().any(|context| prefix.starts_with(context));
@@ -53,6 +54,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
         if is_in_context && inside.peek().is_none() {
             files.insert(prefix.clone(), (next.clone(), Some(FOLDER)));
         }
+
         for entry in inside {
             let entry = entry.map_err(|error| unusable(&next, &error))?;
             let own_name = entry.file_name().to_string_lossy().into_owned();
@@ -65,6 +67,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
             if is_assembly_lock(&name) {
                 continue;
             }
+
             let mut kind = entry.file_type().map_err(|error| unusable(&path, &error))?;
             if !kind.is_dir() {
                 counts.add(&name)?;
@@ -74,6 +77,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
                 let Ok(target) = fs::metadata(&path) else { continue };
                 kind = target.file_type();
             }
+
             if kind.is_dir() {
                 assets.extend(is_asset.then(|| (format!("{name}/"), path.clone())));
                 folders.push((name + "/", path));
@@ -82,6 +86,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
             }
         }
     }
+
     // An asset without files is published as an empty zip. Its folder tells it from one that is missing.
     for (name, path) in assets {
         if files.range(name.clone()..).next().is_none_or(|(first, _)| !first.starts_with(&name)) {

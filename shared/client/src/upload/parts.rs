@@ -65,6 +65,7 @@ impl Client {
         if assets.is_empty() {
             return Ok(None);
         }
+
         let bucket = &self.bucket("uploads");
         let lookups = assets.iter().map(|(path, asset)| async move {
             let key = format!("{prefix}{}", asset.key());
@@ -77,6 +78,7 @@ impl Client {
         if !reads_parts {
             return Ok(None);
         }
+
         let upload =
             async |(path, asset, found): (&String, &Assembly, std::result::Result<ZipObject, String>)| {
                 let key = match found {
@@ -90,11 +92,13 @@ impl Client {
                 };
                 Ok::<_, Error>((path.clone(), part))
             };
+
         // A large archive is sent in several pieces at once anyway, each of which takes memory.
         let (small, large): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|(_, asset, _)| asset.size() <= PART);
         let small = stream::iter(small).map(&upload).buffer_unordered(SMALL_AT_ONCE);
         let parts = small.chain(stream::iter(large).then(&upload)).try_collect().await?;
+
         let list = format::write(&Parts { parts });
         let mut crc = Crc::new();
         crc.update(&list);

@@ -207,6 +207,7 @@ impl DeployInput {
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;
+
         let source = match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to.clone())
         {
             (None, true, false, None) => AssemblySource::CloudFormation,
@@ -225,6 +226,7 @@ impl DeployInput {
                     .hint("each needs a run of its own, because the stacks come from elsewhere"));
             }
         };
+
         let input = Self {
             source,
             stacks: patterns(form, given.stacks.clone())?,
@@ -243,14 +245,17 @@ impl DeployInput {
             given,
             warnings,
         };
+
         if !input.forget.is_empty() && input.source != AssemblySource::Records {
             let message = format!("{DEPLOY} has `forget` without `redeploy`");
             return Err(Error::new(Code::InvalidInput, message)
                 .hint("add `\"redeploy\": true`, and leave out `assembly`: nothing else is changed"));
         }
+
         if let AssemblySource::Upload(_) = input.source {
             return Ok(input);
         }
+
         if input.stacks.is_empty() && !matches!(input.source, AssemblySource::History(_)) {
             return Err(form.wrong_field("stacks", "a list of at least one stack name"));
         }
@@ -258,6 +263,7 @@ impl DeployInput {
             let message = format!("{DEPLOY} has `options.publishOnly`, but no `assembly`");
             return Err(Error::new(Code::InvalidInput, message));
         }
+
         Ok(input)
     }
 }

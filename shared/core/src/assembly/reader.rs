@@ -469,14 +469,17 @@ impl AssemblyReader {
             .iter()
             .map(|path| AssetManifest::parse(self.document(path)?, path))
             .collect::<Result<_>>()?;
+
         let of_nested = nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
         let constructs =
             constructs::of_stack(of_nested.chain([(StackPath::root(), template.as_slice())]), &metadata);
         let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
+
         let mut tags = artifact.tags;
         for (key, value) in metadata.stack_tags {
             tags.entry(key).or_insert(value);
         }
+
         Ok(SelectedStack {
             id: artifact.id,
             name: to_deploy.key.stack,

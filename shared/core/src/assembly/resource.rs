@@ -123,6 +123,7 @@ fn of_types(
         let missing = || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
         file(path).map(to_utf8).ok_or_else(missing)
     };
+
     let artifact = &stack.artifact;
     let manifests = stack.asset_manifests.iter().map(|path| AssetManifest::parse(&read(path)?, path));
     let manifests = manifests.collect::<Result<Vec<_>>>()?;
@@ -130,6 +131,7 @@ fn of_types(
     if let Some(path) = &artifact.metadata_file {
         metadata.merge(Metadata::parse(&read(path)?, path)?);
     }
+
     let mut found = Vec::new();
     let mut unread = vec![(StackPath::ROOT, artifact.template.clone())];
     while let Some((nested, path)) = unread.pop() {
@@ -138,6 +140,7 @@ fn of_types(
             let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
             unread.extend(inner.into_iter().map(|(logical_id, path)| (nested.child(&logical_id), path)));
         }
+
         let constructs = of_stack([(&nested, bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
@@ -160,6 +163,7 @@ fn of_types(
                 });
             }
         }
+
         templates.push(DeclaredTemplate {
             stack: artifact.name.clone(),
             account: artifact.environment.account.clone(),

@@ -101,6 +101,7 @@ impl ManifestWalk<'_> {
         let Some((root, manifest)) = self.manifests.get_key_value("") else { return Ok(()) };
         self.folders.insert(root, FolderContent::default());
         let missing_for_every_stack = missing_for_every_stack(self.manifests);
+
         let mut walks = vec![(root.as_str(), manifest, manifest.artifacts.iter())];
         while let Some((folder, manifest, artifacts)) = walks.last_mut() {
             let folder = *folder;
@@ -109,6 +110,7 @@ impl ManifestWalk<'_> {
                 walks.pop();
                 continue;
             };
+
             match &artifact.kind {
                 ArtifactKind::Stack(stack) => {
                     let stack = AssemblyStack {

@@ -193,6 +193,7 @@ impl Scan {
         if header.cksum().map_err(unreadable)? != sum {
             return Err(damaged("is not a tar file"));
         }
+
         let kind = header.entry_type();
         let is_extension = kind.is_gnu_longname()
             || kind.is_gnu_longlink()
@@ -202,12 +203,14 @@ impl Scan {
         let size = if is_extension { stated } else { self.extended.size.unwrap_or(stated) };
         let start = at + BLOCK;
         let content = start..start.checked_add(size).ok_or_else(|| damaged("is not a tar file"))?;
+
         if is_extension {
             if size > MAX_DOCUMENT {
                 return Err(damaged("has a file name of megabytes"));
             }
             return Ok(Next::Extension(kind, content));
         }
+
         let extended = std::mem::take(&mut self.extended);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let name = extended.name.unwrap_or_else(|| text(&header.path_bytes()));
@@ -221,6 +224,7 @@ impl Scan {
             self.insert(name, Entry::Link(target))?;
             return Ok(Next::Header(end(&content)));
         }
+
         if kind.is_file() || kind.is_contiguous() {
             return Ok(Next::Beginning(name, content));
         }

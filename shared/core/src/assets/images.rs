@@ -104,6 +104,7 @@ fn images_of(
         )
         .detail("asset", title));
     }
+
     let mut names: Vec<(Region, ImageName)> = Vec::new();
     let mut images = Vec::new();
     for to in asset.destinations.values() {
@@ -119,6 +120,7 @@ fn images_of(
             repository: redirections.repository(&to.repository, to.access.region.as_deref()),
             tag: declared.tag.clone(),
         };
+
         names.extend([(region.clone(), declared), (region.clone(), name.clone())]);
         images.push(Image {
             id: id.to_owned(),
@@ -130,6 +132,7 @@ fn images_of(
             role_account: to.access.role.as_deref().and_then(account_of_role).map(str::to_owned),
         });
     }
+
     for image in &mut images {
         let others = names.iter().filter(|(region, name)| *region == image.region && *name != image.name);
         image.other_names = others.map(|(_, name)| name.clone()).collect();

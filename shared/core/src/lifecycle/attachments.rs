@@ -155,12 +155,14 @@ impl Engine<'_> {
                 ))
             })
             .collect();
+
         // A rollback returns to the parts that existed, even if those were not all.
         let all = wanted.len();
         if let Some(existed) = target.restores.map(|before| identity::identities(id, before)) {
             wanted.retain(|(_, part)| existed.contains(&part.identity));
         }
         let lacks_parts = wanted.len() < all;
+
         let mut working = target.after(state);
         working.set_incomplete(lacks_parts);
         working.copy_parts(state);
@@ -170,6 +172,7 @@ impl Engine<'_> {
         {
             working.set_physical_id(&name.into());
         }
+
         let there = self.physical_resources(id, state);
         let is_current = |physical: &PhysicalResource| {
             !state.is_stale(&physical.identifier)
@@ -177,6 +180,7 @@ impl Engine<'_> {
                 && content(state, &physical.identity) == content(&working, &physical.identity)
         };
         let (current, outdated): (Vec<_>, Vec<_>) = there.iter().partition(|physical| is_current(physical));
+
         let mut work: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
         for (key, part) in wanted
             .iter()
@@ -193,9 +197,11 @@ impl Engine<'_> {
         for part in outdated {
             working.set_stale(&part.identifier);
         }
+
         if work.is_empty() {
             return self.change([vec![put(id, working)], later].concat()).await;
         }
+
         let mut own = RecordedResource::live(id, state);
         for (position, (key, part)) in work.iter().enumerate() {
             let then = |state: &ResourceState| [vec![put(id, state.clone())], later.clone()].concat();
@@ -215,6 +221,7 @@ impl Engine<'_> {
                 working.remove_part(&part.identifier, &part.type_name);
                 finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
             }
+
             // These changes have gone on record with the first call, and must not be made again.
             later.clear();
             own.state = working.clone();
@@ -274,6 +281,7 @@ impl Engine<'_> {
         else {
             return Ok(None);
         };
+
         sharers.extend(
             self.current(own).filter(|recorded| {
                 identity::identities(&recorded.address, &recorded.state).contains(identity)
@@ -282,9 +290,11 @@ impl Engine<'_> {
         if sharers.is_empty() {
             return Ok(None);
         }
+
         if is_written(&sharers, physical, &wanted) {
             return self.change(request.then).await.map(Some);
         }
+
         let (properties, placeholders) = with_placeholders(&wanted)?;
         let schema = schema::lookup(type_name).unwrap_or_default();
         let is_setting = |name: &str| {
@@ -295,6 +305,7 @@ impl Engine<'_> {
         let mut patch: Vec<Value> = settings
             .map(|(name, value)| json!({ "op": "add", "path": format!("/{name}"), "value": value }))
             .collect();
+
         let is_unset = |name: &str| is_setting(name) && properties.get(name).is_none();
         if schema.attribute_names().into_iter().any(is_unset) {
             // Another resource state may have set what this one leaves out.
@@ -302,9 +313,11 @@ impl Engine<'_> {
             let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
             patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
         }
+
         if patch.is_empty() {
             return self.change(request.then).await.map(Some);
         }
+
         let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone().into() };
         let type_name = type_name.clone();
         let identifier = Some(identifier.clone());
@@ -312,6 +325,7 @@ impl Engine<'_> {
         let body = Value::from(patch);
         let request =
             Request { operation, type_name, part: part.into(), identifier, body, placeholders, ..request };
+
         match self.call(request, None).await {
             Err(error) if Fault::from_error(&error) == Fault::NotFound => Ok(None),
             end => end.map(Some),
@@ -329,6 +343,7 @@ impl Engine<'_> {
     ) -> Result<()> {
         let Some(embedded) = &facts(sent.type_name()).embedded else { return Ok(()) };
         let own = RecordedResource::live(sent.address, state);
+
         let mut identities = identity::identities(sent.address, state);
         let wanted = identity::embedded(state, &sent.desired);
         for item in &wanted {
@@ -337,11 +352,13 @@ impl Engine<'_> {
                 self.is_vacant(sent.address, item, ProviderKind::Service, state).await?;
             }
         }
+
         identities
             .retain(|identity| identity.is_attachment() && !self.other_users(identity, &own).is_empty());
         if identities.is_empty() {
             return Ok(());
         }
+
         self.outrank(sent, after, &identities);
         let all: Vec<&ResourceIdentity> = identities
             .iter()
@@ -362,10 +379,12 @@ impl Engine<'_> {
             item.retain(|name, _| embedded.fields.contains(&name.as_str()));
             Some(Node::Map(item))
         };
+
         let Node::Map(mut properties) = sent.node() else { return Ok(()) };
         properties.insert(embedded.list.to_owned(), Node::List(all.into_iter().filter_map(item).collect()));
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);
+
         // The record does not tell what the list has in AWS, neither now nor if the update fails.
         state.add_changed_by_hand([embedded.list]);
         self.change(vec![put(sent.address, state.clone())]).await.map(drop)

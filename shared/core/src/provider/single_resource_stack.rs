@@ -174,6 +174,7 @@ pub fn template(
     properties: &Value,
 ) -> Value {
     let address = id_in_stack(address, state);
+
     let mut outputs = Map::new();
     // The physical id of an API key contains the key, which no output may show.
     if facts(&schema.type_name).parent_of_credential.is_none() {
@@ -183,6 +184,7 @@ pub fn template(
     for name in data_in_use(state) {
         outputs.insert(format!("{DATA}{name}"), json!({ "Value": { "Fn::GetAtt": [address, name] } }));
     }
+
     let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
     let mut resources = Map::new();
     for (name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
@@ -197,12 +199,14 @@ pub fn template(
         }
         outputs.insert(name, json!({ "Value": value }));
     }
+
     let mut template = json!({
         "Description": format!(
             "cdkd changes and deletes this stack together with {stack}, to which `{address}` belongs. {}",
             made_by(state.token().unwrap_or_default())
         ),
     });
+
     let mut resource = json!({ "Type": schema.type_name, "Properties": properties });
     if let Some(policy) = state.update_replace_policy() {
         resource["UpdateReplacePolicy"] = json!(policy);
@@ -217,6 +221,7 @@ pub fn template(
             whole[name] = attribute;
         }
     }
+
     resources.insert(address.clone(), resource);
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);

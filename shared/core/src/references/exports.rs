@@ -284,6 +284,7 @@ pub fn difference(
 ) -> Difference {
     let exported = before.importable();
     let origins = before.origins();
+
     // This lacks what a dead run was withdrawing. The name is claimed anew if the template still has it.
     let mut owned: BTreeSet<ExportName> =
         if before.says_exports() { before.exported_names().into_iter().collect() } else { BTreeSet::new() };
@@ -291,6 +292,7 @@ pub fn difference(
     for held in before.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
         owned.remove(held.as_str());
     }
+
     let names: IndexSet<&ExportName> = now.export_names().collect();
     let mut difference = Difference::default();
     for name in &names {
@@ -301,6 +303,7 @@ pub fn difference(
             difference.added.push((*name).to_owned());
         }
     }
+
     for (name, value) in &exported {
         let name = ExportName::borrowed(name);
         let resource = doomed.named(value, origins::find(origins, name, value), references.of(name));
@@ -329,6 +332,7 @@ pub fn difference(
         };
         difference.withdrawn.push(Withdrawal { name: name.clone(), why });
     }
+
     difference
 }
 

@@ -107,6 +107,7 @@ impl RecordReferences {
         let claims = record.claimed_names();
         let mut texts = by_export(record.output_texts());
         texts.retain(|name, _| exports.contains_key(name));
+
         let known = |name: &ExportName| {
             record.says_exports() && exports.contains_key(name)
                 || withdrawing.contains(name)
@@ -115,6 +116,7 @@ impl RecordReferences {
         let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
         let as_text = |(name, digest): (String, Value)| Some((name.into(), digest.as_str()?.to_owned()));
         let others = record.reserved_names().into_iter().filter(|name| !known(name)).collect();
+
         let mut former_outputs = ReadValues::new();
         let states = record
             .resource_states()
@@ -123,6 +125,7 @@ impl RecordReferences {
         for (id, digests) in states.flat_map(|(_, state)| state.former_outputs()) {
             former_outputs.entry(id).or_default().extend(digests);
         }
+
         Self {
             former_outputs,
             says_imports: record.says_imports(),

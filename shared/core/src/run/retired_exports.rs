@@ -167,11 +167,13 @@ impl UnplannedStack {
         if self.retire.is_empty() {
             return Ok(());
         }
+
         let all = RemovedResources::all(&self.record);
         // A resource that has left is protected in its new stack.
         let has_left = |address: &ResourceAddress| {
             self.record.departures().iter().any(|(left, _)| left.address() == address)
         };
+
         for (path, record) in self.records() {
             let known = record.origins();
             let record = before(record);
@@ -183,10 +185,12 @@ impl UnplannedStack {
                     .into_iter()
                     .flat_map(|provenance| all.among(provenance))
                     .map(|(address, _)| address);
+
                 // A removed nested stack has to stay too, because the export is stored in its record.
                 let nested = tree.stack(path).is_err().then(|| path.address());
                 let ids: BTreeSet<ResourceAddress> =
                     named.filter(|address| !has_left(address)).cloned().chain(nested).collect();
+
                 let importers = importers.join(", ");
                 let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
                 let replaced =
@@ -202,11 +206,13 @@ impl UnplannedStack {
                         "give the new one another logical id, or wait until these stacks no longer import it",
                     ));
                 }
+
                 plan.warnings
                     .push(format!("the export `{name}` of {key} is retired, and stays for {importers}"));
                 plan.retired.insert(name.clone(), ids);
             }
         }
+
         let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
         let to_forget = tree
             .stacks()
@@ -216,6 +222,7 @@ impl UnplannedStack {
             return Err(Error::new(Code::StackHasActiveImportsError, message)
                 .hint("deploy the stacks that import it without that import first"));
         }
+
         if !kept.is_empty() {
             let kept = kept.join(", ");
             plan.warnings.push(format!(

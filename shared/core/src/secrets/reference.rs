@@ -48,6 +48,7 @@ impl<'t> Reference<'t> {
             )
             .detail("fragment", service.name()))
         };
+
         match service {
             Service::SecretsManager => {
                 let (id, rest) = split_id(reference);
@@ -57,6 +58,7 @@ impl<'t> Reference<'t> {
                 let key = field();
                 let stage = field();
                 let version = field();
+
                 if id.is_empty() {
                     return invalid("does not name a secret");
                 }
@@ -80,6 +82,7 @@ impl<'t> Reference<'t> {
                     }
                     _ => (reference, None),
                 };
+
                 if name.is_empty() {
                     return invalid("does not name an SSM parameter");
                 }

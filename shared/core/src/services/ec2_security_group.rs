@@ -139,6 +139,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if !knows_rules(change.before) || !knows_rules(change.desired) {
         return Err(Stop::ByCloudControl);
     }
+
     let id = change.identifier;
     let mut added = Vec::new();
     let mut others = Vec::new();
@@ -153,6 +154,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             }
             _ => {}
         }
+
         let is_in = |rule: &Value, list: &[Value]| list.iter().any(|other| bare(other) == bare(rule));
         let new = desired.iter().filter(|rule| !is_in(rule, &before)).cloned().collect::<Vec<_>>();
         added.push((add, remove, permissions(&new)?));
@@ -163,6 +165,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             others.push((describe, permission(rule)?, &[]));
         }
     }
+
     // New rules come before old ones go, because the group may be in use.
     for at in 0..added.len() {
         let (add, _, permissions) = &added[at];
@@ -177,10 +180,12 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             return Err(stop);
         }
     }
+
     for (action, permission, known) in others {
         let input = json!({ "GroupId": id, "IpPermissions": [permission] });
         calls.remove(Ec2.idempotent(action), input, known)?;
     }
+
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
         calls.call(Ec2.idempotent("CreateTags"), json!({ "Resources": [id], "Tags": tags }))?;

@@ -43,6 +43,7 @@ const EXISTS: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
 fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     let name = text(bucket, "BucketName");
     let encryption = items(&bucket["BucketEncryption"], "ServerSideEncryptionConfiguration");
+
     // Cloud Control knows the other settings of a rule.
     let is_known = |rule: &Value| {
         let mut names = rule.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
@@ -52,6 +53,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     if !encryption.iter().all(is_known) {
         return Err(Stop::ByCloudControl);
     }
+
     match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
         Err(refusal) if refusal.code == "NoSuchBucket" => make(calls, name)?,
         // The earlier try found no bucket, so it is the one that made this, and did not come to the tags.
@@ -61,6 +63,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
         Ok(there) => calls.must_be_ours(&there["TagSet"])?,
     }
     calls.made = Some(name.to_owned());
+
     let tags = items(bucket, "Tags");
     if !tags.is_empty() {
         put(calls, name, "PutBucketTagging", "Tagging", &json!({ "TagSet": tags }))?;
@@ -86,6 +89,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     if let Some(versioning) = bucket.get("VersioningConfiguration") {
         put(calls, name, "PutBucketVersioning", "VersioningConfiguration", versioning)?;
     }
+
     // Cloud Control knows the other attributes.
     Ok(json!({ "BucketName": name }))
 }

@@ -89,6 +89,7 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
         text.push(Piece::Secret(secret));
         return Ok(Node::Text(text));
     }
+
     let type_name = state.type_name();
     let of =
         |model: Option<&'_ Value>| model.and_then(|model| schema::attribute(type_name, model, name)).cloned();
@@ -106,10 +107,12 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
         (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, state.own().texts.as_ref())),
         _ => {}
     }
+
     if state.is_unfinished() {
         // The resource is still being created, and AWS does not return this attribute yet.
         return Ok(pending(address, Some(name)));
     }
+
     let model = if custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
     let known: Vec<&str> =
         model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
@@ -120,6 +123,7 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     if let Some(near) = nearest(name, known) {
         error = error.hint(format!("did you mean `{near}`?"));
     }
+
     if state.is_imported() && state.changed_by_hand().next().is_some() {
         error = error.hint(format!("an import does not change `{address}`; import it first, and use the attribute from the next deploy on"));
     } else if custom && state.stack().is_some() {

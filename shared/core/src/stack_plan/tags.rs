@@ -108,6 +108,7 @@ pub fn keep_tags_of_others(
     else {
         return Ok(());
     };
+
     let before = state.properties();
     let mut wanted = json!({ top: patch[position]["value"] });
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
@@ -116,12 +117,14 @@ pub fn keep_tags_of_others(
         .filter_map(|model| place.first(model))
         .flat_map(entries)
         .collect();
+
     let found = place.first(live).unwrap_or(&Value::Null);
     let mut others = entries(found);
     others.retain(|(key, _)| {
         own.iter().all(|(known, _)| known != key)
             && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, state, top))
     });
+
     if live[top] == MASK || others.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
         if wanted[top] == before[top] && !state.may_deviate() {
             patch.remove(position);
@@ -134,6 +137,7 @@ pub fn keep_tags_of_others(
     if others.is_empty() {
         return Ok(());
     }
+
     let mut tags = &mut wanted;
     for segment in place.segments() {
         if !(tags.is_object() || tags.is_null()) {
@@ -141,6 +145,7 @@ pub fn keep_tags_of_others(
         }
         tags = &mut tags[segment];
     }
+
     let all = entries(tags).into_iter().chain(others);
     *tags = if found.is_array() {
         all.map(|(_, tag)| tag.clone()).collect()

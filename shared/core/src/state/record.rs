@@ -298,6 +298,7 @@ impl Record {
         {
             return Ok(record);
         }
+
         // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
         let invalid = |problem: String| {
             Error::new(Code::InvalidState, format!("the record of {key} {problem}"))
@@ -305,10 +306,12 @@ impl Record {
                 .detail("stack", key.stack.as_str())
                 .detail("region", key.region.as_str())
         };
+
         let document: Value = serde_json::from_slice(body).map_err(|error| {
             invalid(format!("is not JSON (line {}, column {})", error.line(), error.column()))
         })?;
         let Value::Object(document) = document else { return Err(invalid("is not a JSON object".into())) };
+
         let version = document.get("version").ok_or_else(|| invalid("has no `version`".into()))?;
         let version =
             version.as_u64().ok_or_else(|| invalid("has a `version` that is not a number".into()))?;
@@ -329,6 +332,7 @@ impl Record {
         if version == 0 {
             return Err(invalid("has version 0, which never existed".into()));
         }
+
         for field in ["resources", "outputs", "withdrawing", "deploy"] {
             if document.get(field).is_some_and(|value| !value.is_object() && !value.is_null()) {
                 return Err(invalid(format!("has a `{field}` that is no object")));
@@ -345,6 +349,7 @@ impl Record {
                 return Err(invalid(format!("has a resource `{logical_id}` without physical id or type")));
             }
         }
+
         // A field that occurs twice has its last value in `document`.
         convert(&Value::Object(document)).ok_or_else(|| invalid("does not have the documented form".into()))
     }

@@ -131,6 +131,7 @@ fn check_resource<'t>(
     };
     let here = Path::Root(&place);
     let exists = holds(resource.condition.as_deref(), scope.conditions);
+
     let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
     if let Some(condition) = &resource.condition {
         analyzer.visit_condition_name(condition, &here.key("Condition"));
@@ -151,11 +152,13 @@ fn check_resource<'t>(
                 .place(&here.key("Properties").key(property).place())
         }));
     }
+
     let here = here.key("Properties");
     analyzer.visit_branch(exists, |analyzer| analyze_properties(analyzer, resource, &here));
     if exists {
         graph.add(template, scope.conditions, logical_id, &analyzer.references);
     }
+
     let mut errors = analyzer.errors;
     // Evaluating a malformed expression would report the same errors again.
     if errors.is_empty() {

@@ -64,11 +64,13 @@ impl Template {
         if policies.is_empty() && !any_map(document, &|map| computed_name(map).is_some()) {
             return Ok(());
         }
+
         for (logical_id, policy, _) in &policies {
             if let Some(resource) = document["Resources"][logical_id].as_object_mut() {
                 resource.shift_remove(*policy);
             }
         }
+
         // Names in conditions are computed first, because the conditions must be decided before the rest can
         // be computed.
         let root = TemplateLocation::stack(self.stack.as_str());
@@ -81,6 +83,7 @@ impl Template {
             in_conditions.compute_names_in_map(entries, &root.down("Conditions"));
         }
         Error::all(in_conditions.errors)?;
+
         for (name, expression) in document.get("Conditions").and_then(Value::as_object).into_iter().flatten()
         {
             undecided.conditions.insert(name.clone(), expression.clone());
@@ -88,6 +91,7 @@ impl Template {
         let conditions = conditions(&undecided, bound, pseudo)?;
         let scope = Scope::before_deploy(&undecided, bound, &conditions, pseudo, &lookups);
         let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
+
         let resources = root.down("Resources");
         for (logical_id, policy, expression) in &mut policies {
             let at = resources.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(*policy);
@@ -96,6 +100,7 @@ impl Template {
                 document["Resources"][&*logical_id][*policy] = Value::String(text);
             }
         }
+
         for (logical_id, resource) in
             document.get_mut("Resources").and_then(Value::as_object_mut).into_iter().flatten()
         {
@@ -106,9 +111,11 @@ impl Template {
                 computation.compute_names_in_map(properties, &at);
             }
         }
+
         if let Some(Value::Object(outputs)) = document.get_mut("Outputs") {
             computation.compute_names_in_map(outputs, &root.down("Outputs"));
         }
+
         Error::all(computation.errors)
     }
 }

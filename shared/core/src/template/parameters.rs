@@ -136,6 +136,7 @@ impl Parameter {
     ) -> Option<Parameter> {
         let name = at.path.last().map(String::as_str).unwrap_or_default();
         let mut parameter = Parameter::default();
+
         for (key, value) in declaration {
             let at = &at.down(key.as_str());
             match key.as_str() {
@@ -170,6 +171,7 @@ impl Parameter {
                 other => reader.add_unknown_key(other, "an attribute of a parameter", ATTRIBUTES, at),
             }
         }
+
         if parameter.type_name.is_empty() {
             reader.add_error(format!("parameter `{name}` has no `Type`"), at);
         } else if let Some(kind) = ParameterType::parse(&parameter.type_name) {

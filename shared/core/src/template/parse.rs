@@ -59,10 +59,12 @@ impl Template {
     pub fn parse(bytes: &[u8], stack: &str) -> Result<Template> {
         let root = TemplateLocation::stack(stack);
         let document = parse_document(bytes).map_err(|error| error.place(&root))?;
+
         let mut reader = Reader { errors: Vec::new() };
         let unexpanded = loops::needs_expansion(&document).then(|| Box::new(document.clone()));
         let has_macros = document.contains_key("Transform");
         let mut template = Template { stack: stack.to_owned(), unexpanded, ..Template::default() };
+
         for (section, value) in document {
             let at = root.down(section.as_str());
             match section.as_str() {
@@ -97,6 +99,7 @@ impl Template {
             }
         }
         Error::all(reader.errors)?;
+
         note_macros(&mut template.resources, &template.transform);
         if template.metadata[BY_CLOUDFORMATION] == true {
             remove_attributes(&mut template.resources);

@@ -261,6 +261,7 @@ impl Rewriter<'_> {
         if !self.may_contain_name(value) {
             return false;
         }
+
         let items = self.join_items(value);
         let mut new = Vec::with_capacity(items.len());
         let mut any = false;
@@ -269,6 +270,7 @@ impl Rewriter<'_> {
             let left = neighbour(left, n == 1, before, |text, outer| format!("{outer}{text}"));
             let right = items.get(n + 1);
             let right = neighbour(right, n + 2 == items.len(), after, |text, outer| format!("{text}{outer}"));
+
             new.push(match item {
                 JoinItem::Text(constant) => {
                     let mut constant = constant.clone();
@@ -284,6 +286,7 @@ impl Rewriter<'_> {
                 }
             });
         }
+
         if any {
             *value = join(new);
         }

@@ -273,10 +273,12 @@ pub(crate) fn failed_call(
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message comes from the AWS service; correct the cause and start the run again",
     };
+
     let (path, logical_id) = address.parts();
     // The error names a nested stack by its record (requirement E8).
     let nested = (!path.is_empty()).then(|| path.record_key(key).stack);
     let of = nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
+
     let error = Error::new(
         Code::ProvisioningFailed,
         format!("could not {} `{logical_id}`{of} ({}): {code}: {message}", operation.name(), type_name),

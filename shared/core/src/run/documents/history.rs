@@ -168,9 +168,11 @@ impl StoredEntry {
         if !Self::is_needed(stack, plan)? {
             return Ok(None);
         }
+
         let task = config.deploy()?;
         let own = &stack.stack.inputs.config;
         let record = &stack.record;
+
         let lost = deleted_with_parent(plan.steps());
         let is_lost = |step: &Step| lost.iter().any(|(other, _)| other.id == step.id);
         let change = |step: &Step| Change {
@@ -183,6 +185,7 @@ impl StoredEntry {
                 None
             },
         };
+
         let removal = |step: &Step| {
             if !step.removes() && !step.lets_go() {
                 return None;
@@ -208,10 +211,12 @@ impl StoredEntry {
             };
             Some((identity_of(state), removal))
         };
+
         let moved = |address: &ResourceAddress| {
             let to = ResourceLocation::new(&own.stack, address);
             Some(Moved { from: record.view(address)?.arrival()?.from, to })
         };
+
         let is_own = |level: &&StackOfLevel| {
             task.stack(&level.key()).is_ok_and(|config| config.reason != StackReason::Follower)
         };
@@ -238,6 +243,7 @@ impl StoredEntry {
                 .map(String::from)
                 .collect(),
         };
+
         let settings = if own.reason.leaves() { record.deploy() } else { None };
         let settings = settings.unwrap_or_default();
         let stored = Self {
@@ -248,6 +254,7 @@ impl StoredEntry {
             rollback_triggers: settings.rollback_triggers,
             expires_at: settings.expires_at,
         };
+
         let kind = if only_follows(stack) { RunKind::Follow } else { task.kind };
         Ok(Some((
             EntryKey {

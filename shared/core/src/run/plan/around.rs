@@ -32,11 +32,13 @@ impl UnplannedStack {
             at_worst: self.at_worst(&planned.plan),
             ..view::Around::default()
         };
+
         for (path, part) in &planned.parts {
             let before = self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
             let outputs = before.outputs();
             let exports = before.importable();
             let now = |name: &str| part.listing.preview(name);
+
             // An output is shown under its own name. The name under which it is exported is shown among the
             // exports.
             let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
@@ -50,6 +52,7 @@ impl UnplannedStack {
                     }
                 }),
             );
+
             let exported = part.listing.export_names().map(String::from);
             let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
             around.exports.extend(names.into_iter().map(|name| {
@@ -85,6 +88,7 @@ impl UnplannedStack {
             None if self.record.is_empty() => &[],
             None => &config.notification_arns,
         };
+
         // A parameter that comes or goes shows in the resources that use it.
         let parameters = plan.parameters.stored();
         let kept = |own: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
@@ -102,6 +106,7 @@ impl UnplannedStack {
             "Parameters": kept(&parameters, &old.parameters),
             "NotificationArns": config.notification_arns,
         });
+
         let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
         let old_proxy = self.deployed.proxy.unwrap_or_else(|| self.record.proxy());
         for (settings, role, proxy) in
@@ -113,6 +118,7 @@ impl UnplannedStack {
                 settings["Role"] = json!(role);
             }
         }
+
         let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
         let expires_at = config.expires_at(&self.record);
         let earlier = self.earlier_expiry();
@@ -130,6 +136,7 @@ impl UnplannedStack {
                 }
             }
         }
+
         differences(&before, &after)
     }
 

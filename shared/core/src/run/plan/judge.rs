@@ -154,6 +154,7 @@ impl Judge<'_> {
         );
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
+
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
             for (other, its_record) in &self.external.partners {
                 self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, its_record));
@@ -162,12 +163,14 @@ impl Judge<'_> {
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
             self.verdict.refuse(check_bases(approved, &plan.bases(self.external)).err());
         }
+
         // Changes of IAM permissions take time to spread, also to the resources of later stacks (requirement
         // P25).
         let granting =
             plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
         let order: Edges = plan.config.order().into_iter().collect();
         let after_permissions = order.dependents(granting.map(StackPlan::key));
+
         for stack in &plan.stacks {
             let Some(deployment) = stack.deployment() else { continue };
             let mut prepared = self.prepared(stack, deployment);
@@ -176,6 +179,7 @@ impl Judge<'_> {
                 prepared.warnings.extend(plan.warnings_of_alarms(stack));
             }
             prepared.follows_permissions = after_permissions.contains(stack.key());
+
             let errors = plan.check_consumers(deployment, self.external, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
             let removal = if task.requests.only_forgets {
@@ -185,10 +189,12 @@ impl Judge<'_> {
             };
             let repeat = || deployment.stack.check_repeat(&deployment.planned);
             self.verdict.refuse_stack(stack.key(), removal.and_then(|()| repeat()).err());
+
             if prepared != PreparedStack::default() {
                 self.verdict.stacks.insert(id(stack.key()), prepared);
             }
         }
+
         self.verdict.refuse(plan.refusals_of_retired());
         self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();

@@ -61,6 +61,7 @@ impl Uses {
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
         let place = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
         let source = |stack: &str, region: &str| place(&RecordKey::parse(stack, region).ok()?);
+
         let [mut strong, mut returning, mut moving, mut weak, mut declared] =
             std::array::from_fn(|_| BTreeSet::new());
         let records: Vec<(usize, &Record)> =
@@ -70,16 +71,19 @@ impl Uses {
         } else {
             (Pairs::new(), Pairs::new())
         };
+
         // A destroy withdraws all exports before its first delete, so that any other edge may go before theirs.
         if operation != RunOperation::Destroy {
             held.append(&mut exported);
         }
+
         let after_moves = readers_of_moved_resources(&records);
         for &(user, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let sources =
                 imports.iter().filter_map(|import| source(&import.source_stack, &import.source_region));
             strong.extend(sources.map(|producer| (user, producer)));
+
             // The old stack of a move has to let go before the new one may delete the resource.
             let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
             let region = stacks[user].region.as_str();
@@ -90,20 +94,24 @@ impl Uses {
                 let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
                 returning.extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
             }
+
             let outputs = record.reads::<OutputRead>().unwrap_or_default();
             let sources = outputs.iter().filter_map(|read| source(&read.source_stack, &read.source_region));
             weak.extend(sources.map(|producer| (user, producer)));
+
             let dependencies = record.reads::<Dependency>().unwrap_or_default();
             let sources = dependencies
                 .iter()
                 .filter_map(|dependency| source(&dependency.source_stack, &dependency.source_region));
             declared.extend(sources.map(|producer| (user, producer)));
         }
+
         // An old stack that needs the new one still goes first, unless something there is built on what has moved.
         returning.retain(|&(new, old)| {
             let is_needed = weak.contains(&(old, new)) || declared.contains(&(old, new));
             !is_needed || records.iter().any(|(at, record)| *at == new && builds_on_arrivals(record))
         });
+
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
@@ -114,6 +122,7 @@ impl Uses {
                 uses.add(user, producer);
             }
         }
+
         uses.ranks = uses.rank();
         uses
     }

@@ -257,6 +257,7 @@ impl WaveQueue {
         if self.pass.replace(pass) != Some(pass) {
             self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
         }
+
         let mut wave = Vec::<Item>::new();
         let mut size = 0;
         let needing = self.needing();
@@ -271,6 +272,7 @@ impl WaveQueue {
             };
             let (after, earlier): (Vec<String>, Vec<String>) =
                 before.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
+
             let progress = |id: &String| self.stacks.get(id).map_or(Progress::None, |entry| entry.progress);
             let is_applied = |id: &String| !matches!(progress(id), Progress::None | Progress::Undone);
             let cleaned = pass == Pass::CleanUp
@@ -278,11 +280,13 @@ impl WaveQueue {
                 && earlier.iter().all(|id| progress(id) == Progress::Done);
             let is_needed = pass == Pass::Undo
                 && !earlier.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before);
+
             // Otherwise a stack before it has failed, and it is not started.
             let may_start = match pass {
                 Pass::Restore | Pass::Undo | Pass::CleanUp => true,
                 Pass::Recover | Pass::Deploy | Pass::Destroy => earlier.iter().all(is_applied),
             };
+
             if may_start {
                 let item = Item {
                     id: id.clone(),
@@ -301,6 +305,7 @@ impl WaveQueue {
                 }
                 wave.push(item);
             }
+
             self.stacks[&id].had_turn = true;
         }
         wave

@@ -347,6 +347,7 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
             json!(Cause { code: whole.code.clone(), message: message.to_owned(), hint, details })
         };
     let fits = |cause: &Value| length(&cause.to_string()) <= limit;
+
     let message = whole.message.as_str();
     let all = &whole.details;
     let none = Map::new();
@@ -356,6 +357,7 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
     let with_fewer = |details: &Map<String, Value>| {
         build_cause(&cut(message, limit / 4), hint.as_deref(), details, summaries)
     };
+
     let tries = [
         build_cause(message, whole.hint.as_deref(), all, summaries),
         build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, summaries),
@@ -366,6 +368,7 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
     if let Some(cause) = tries.into_iter().find(fits) {
         return cause.to_string();
     }
+
     // JSON escapes make the text longer than `cut` has counted, so less of it is kept until it fits.
     let mut room = limit / 4;
     loop {
