@@ -1,0 +1,182 @@
+//! The plan of a stack as the later steps of a run read it from the runs bucket.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::UnplannedStack;
+use crate::address::{ResourceAddress, StackPath};
+use crate::name::{ExportName, RecordKey, Region, StackName};
+use crate::references::dependents::UntracedValue;
+use crate::references::imported::Imported;
+use crate::references::proxy::ProxyPlan;
+use crate::run::document;
+use crate::stack_plan::leftovers::SparedLeftovers;
+use crate::stack_plan::masked_responses::RestoredResponses;
+use crate::stack_plan::retained::RetainedResources;
+use crate::stack_plan::{Coordination, Counts, Plan, Step};
+use crate::state::{Provenances, RetiredExports};
+use crate::template::{BoundParameters, LookupResults};
+use crate::timestamp::Timestamp;
+
+/// The document `plan.json` of a stack. It is in stored form, so it holds no secret. The first plan of a run
+/// is never replaced.
+///
+/// It repeats the fields of [`Plan`], because serde cannot read fractional numbers into a flattened field
+/// while `serde_json` keeps their digits (`arbitrary_precision`).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlanDocument {
+    pub execution: String,
+    pub stack: StackName,
+    pub region: Region,
+    pub parameters: BoundParameters,
+    /// The `AWS::StackId` of each nested stack, by its path.
+    pub nested: IndexMap<StackPath, String>,
+    pub applies: Vec<Step>,
+    pub deletes: Vec<Step>,
+    pub unchanged: usize,
+    pub imports: Imported,
+    pub lookups: LookupResults,
+    pub publishes: bool,
+    pub kept: Vec<StackPath>,
+    pub held: Vec<ExportName>,
+    /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list.
+    pub replaced: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untraced: Vec<UntracedValue>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inferred: Provenances,
+    #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
+    pub restored_responses: RestoredResponses,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved: Vec<ResourceAddress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<ProxyPlan>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: RetiredExports,
+    #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
+    pub taken_back: RetainedResources,
+    #[serde(default, rename = "sparedLeftovers", skip_serializing_if = "crate::input::options::is_default")]
+    pub spared_leftovers: SparedLeftovers,
+    #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
+    pub follows_permissions: bool,
+    #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_dependents: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offers: Option<BTreeSet<String>>,
+    #[serde(default, rename = "earlyUntil", skip_serializing_if = "Option::is_none")]
+    pub early_until: Option<Timestamp>,
+    /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
+    #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted_paths: BTreeMap<ResourceAddress, String>,
+    pub counts: Counts,
+    pub warnings: Vec<String>,
+    /// The outputs and exports that a deploy will publish, by their names (requirement E3). They are null for a
+    /// destroy.
+    pub outputs: Option<IndexMap<String, PlannedOutput>>,
+}
+
+document!(PlanDocument, "plan.json", execution);
+
+/// The value that a deploy will publish under a key of the outputs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlannedOutput {
+    /// The value, with marks in the place of what is not known yet.
+    pub value: Value,
+    /// The name of the output that has this value.
+    pub output: String,
+    /// Whether the key is an export.
+    pub export: bool,
+}
+
+impl PlanDocument {
+    /// Creates the document of a plan. Only a deploy has `outputs`.
+    pub fn new(execution: &str, plan: Plan, outputs: Option<IndexMap<String, PlannedOutput>>) -> Self {
+        let counts = plan.counts();
+        let replaced_steps = plan.coordination.steps_replacing_held.iter().map(String::from);
+        let replaced =
+            plan.coordination.exports_of_replaced.iter().map(String::from).chain(replaced_steps).collect();
+        let RecordKey { stack, region } = plan.key;
+        Self {
+            execution: execution.to_owned(),
+            stack,
+            region,
+            parameters: plan.parameters,
+            nested: plan.nested,
+            applies: plan.applies,
+            deletes: plan.deletes,
+            unchanged: plan.unchanged,
+            imports: plan.imports,
+            lookups: plan.lookups,
+            publishes: plan.publishes,
+            kept: plan.stored_templates,
+            held: plan.coordination.exports_kept_until_clean_up,
+            replaced,
+            untraced: plan.untraced,
+            inferred: plan.inferred,
+            restored_responses: plan.restored_responses,
+            taken_back: plan.taken_back,
+            spared_leftovers: plan.spared_leftovers,
+            moved: plan.moved_resources,
+            proxy: plan.proxy,
+            retired: plan.retired,
+            follows_permissions: plan.coordination.follows_permissions,
+            awaits_dependents: plan.coordination.awaits_dependents,
+            offers: plan.coordination.offers,
+            early_until: plan.coordination.turn_started_at,
+            deleted_paths: BTreeMap::new(),
+            counts,
+            warnings: plan.warnings,
+            outputs,
+        }
+    }
+
+    /// Adds the construct paths that the resources to delete had in the last deploy.
+    #[must_use]
+    pub fn with_deleted_paths(mut self, stack: &UnplannedStack) -> Self {
+        let mut paths = stack.deployed_paths();
+        self.deleted_paths =
+            self.deletes.iter().filter_map(|step| paths.remove_entry(&step.address)).collect();
+        self
+    }
+
+    pub fn into_plan(self) -> Plan {
+        let (steps, exports): (Vec<String>, Vec<String>) =
+            self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
+        let coordination = Coordination {
+            exports_kept_until_clean_up: self.held,
+            exports_of_replaced: exports.into_iter().map(ExportName::from).collect(),
+            steps_replacing_held: steps.into_iter().map(ResourceAddress::from).collect(),
+            follows_permissions: self.follows_permissions,
+            awaits_dependents: self.awaits_dependents,
+            offers: self.offers,
+            turn_started_at: self.early_until,
+        };
+
+        Plan {
+            key: RecordKey::new(self.stack, self.region),
+            parameters: self.parameters,
+            nested: self.nested,
+            applies: self.applies,
+            deletes: self.deletes,
+            unchanged: self.unchanged,
+            change_likelihoods: BTreeMap::new(),
+            imports: self.imports,
+            lookups: self.lookups,
+            publishes: self.publishes,
+            stored_templates: self.kept,
+            untraced: self.untraced,
+            inferred: self.inferred,
+            restored_responses: self.restored_responses,
+            taken_back: self.taken_back,
+            spared_leftovers: self.spared_leftovers,
+            moved_resources: self.moved,
+            proxy: self.proxy,
+            retired: self.retired,
+            coordination,
+            warnings: self.warnings,
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The effects of a plan on what a stack and its nested stacks import and export.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+
+use super::{PlanDocument, PlannedOutput};
+use crate::address::StackPath;
+use crate::references::export_state::DroppedExports;
+use crate::references::exports::{self, Difference, OutputEntries, References, Why};
+use crate::references::imports;
+use crate::references::removed::RemovedResources;
+use crate::stack_plan::Plan;
+use crate::state::Record;
+
+/// A plan, with its effects on the imports and exports of the stack and its nested stacks.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Planned {
+    pub(crate) plan: Plan,
+    /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
+    pub parts: IndexMap<StackPath, StackChanges>,
+    /// The resources that the plan deletes, and that other stacks may hold.
+    pub removed: RemovedResources,
+}
+
+/// The effects of a plan on the imports and exports of one stack of the tree.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StackChanges {
+    pub listing: OutputEntries,
+    pub difference: Difference,
+    /// What the stack reads from others, as its record will list it.
+    pub reads: imports::Reads,
+    /// The outputs and exports whose values no step can change or take away.
+    pub certain: BTreeSet<String>,
+}
+
+impl StackChanges {
+    /// Compares the exports on record with the `listing` of those that the stack will publish. `before` is
+    /// the record as the function [`before`](super::before) returns it, `references` are the resources to which the listing
+    /// refers, and `doomed` are those that the plan replaces or deletes.
+    pub fn new(
+        before: &Record,
+        listing: OutputEntries,
+        references: &References,
+        doomed: &RemovedResources,
+        reads: imports::Reads,
+    ) -> Self {
+        let difference = exports::difference(before, &listing, references, doomed);
+        Self { listing, difference, reads, certain: BTreeSet::new() }
+    }
+
+    /// `certain` are the outputs and exports that no step can change.
+    pub(super) fn set_certain(&mut self, certain: BTreeSet<String>, plan: &Plan) {
+        self.certain = certain;
+        let lost = self.difference.lost();
+        let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
+        // An export that comes from another stack may have the same value, and name other resources.
+        let others = self.difference.changed.iter().chain(&self.difference.added);
+        for name in lost.iter().map(|lost| &lost.name).chain(others).chain(at_risk) {
+            self.certain.remove(name);
+        }
+    }
+}
+
+impl Planned {
+    pub fn new(plan: Plan, parts: IndexMap<StackPath, StackChanges>, record: &Record) -> Self {
+        let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
+        let removed = RemovedResources::exposed(plan.steps(), record)
+            .named_by(&withdrawn)
+            .inferred(&withdrawn, &plan.inferred);
+        Self { plan, parts, removed }
+    }
+
+    pub const fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    pub fn into_plan(self) -> Plan {
+        self.plan
+    }
+
+    /// Returns the changes to the exports of the whole tree.
+    pub fn difference(&self) -> Difference {
+        let mut all = Difference::default();
+        for part in self.parts.values() {
+            all.extend(&part.difference);
+        }
+        all
+    }
+
+    /// Returns the exports that stacks of the tree give up, so that others of it may use the names
+    /// (requirement E29).
+    pub fn dropped(&self) -> DroppedExports {
+        let of = |(path, part): (&StackPath, &StackChanges)| {
+            let key = path.record_key(&self.plan.key);
+            let withdrawn = part.difference.withdrawn.iter();
+            let gone = withdrawn.filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
+            gone.map(|gone| (key.clone(), gone.name.clone())).collect::<Vec<_>>()
+        };
+        self.parts.iter().flat_map(of).collect()
+    }
+
+    /// Whether the stack has an export on record, and goes on exporting it.
+    pub fn keeps_export(&self, name: &str) -> bool {
+        self.parts.values().any(|part| {
+            part.listing.export_names().any(|export| export == name)
+                && part.difference.added.iter().all(|added| added != name)
+        })
+    }
+
+    /// Returns the plan as a document, with the outputs that the deploy will publish.
+    pub fn document(&self, execution: &str) -> PlanDocument {
+        let entries = self.parts.iter().flat_map(|(path, part)| {
+            part.listing.entries.iter().map(move |(key, entry)| (path.join(key), entry))
+        });
+        let outputs = entries.map(|(key, entry)| {
+            let value = entry.value.preview();
+            let output = entry.output.clone();
+            (key.into(), PlannedOutput { value, output, export: entry.export })
+        });
+        PlanDocument::new(execution, self.plan.clone(), Some(outputs.collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::exports::Withdrawal;
+    use crate::references::testing::key;
+    use crate::run::steps::prepare::PreparedStack;
+    use crate::timestamp::Timestamp;
+
+    #[test]
+    fn what_is_held_is_not_withdrawn() {
+        let gone = |name: &str| Withdrawal { name: name.into(), why: Why::NotExported };
+        let difference = Difference { withdrawn: vec![gone("Held"), gone("Gone")], ..Difference::default() };
+        let changes = StackChanges { difference, ..StackChanges::default() };
+        let planned =
+            Planned::new(Plan::new(&key("P")), [(StackPath::ROOT, changes)].into(), &Record::new(&key("P")));
+        assert_eq!(planned.dropped().len(), 2);
+        let prepared = PreparedStack {
+            held: vec!["Held".into()],
+            warnings: vec!["w".into()],
+            ..PreparedStack::default()
+        };
+        let planned = planned.at_turn(prepared, Timestamp::EPOCH);
+        assert_eq!(planned.difference().withdrawn_names(), ["Gone"]);
+        assert_eq!(
+            (planned.plan.coordination.exports_kept_until_clean_up.len(), planned.plan.warnings.len()),
+            (1, 1)
+        );
+    }
+}

@@ -1,0 +1,248 @@
+//! Plans a stack: first its resources, and then what their changes mean for its outputs and exports.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+
+use super::{Planned, StackChanges, UnplannedStack};
+use crate::address::StackPath;
+use crate::error::{Code, Error, Result};
+use crate::input::options::OnExportChange;
+use crate::name::ExportName;
+use crate::references::dependents::UntracedValue;
+use crate::references::exports::{self, OutputEntries, References, Why};
+use crate::references::imported::Imported;
+use crate::references::imports;
+use crate::references::removed::RemovedResources;
+use crate::run::retired_exports::without;
+use crate::stack_plan::{self, Exposure, Plan};
+use crate::state::Record;
+use crate::template::macros::{Expansion, MacroCheck};
+use crate::template::{self, ChangeLikelihood, StackTree, Template, ValueSources};
+
+impl UnplannedStack {
+    /// Plans the stack with the values that it reads from others.
+    ///
+    /// # Errors
+    /// Returns the errors of [`stack_plan::build`] and those of the outputs. So an output that cannot be
+    /// published is refused before anything is touched.
+    pub fn plan(&self, imported: &Imported) -> Result<Planned> {
+        let tree = self.tree()?;
+        let mut plan = self.plan_resources(&tree, imported)?;
+        let removed = RemovedResources::of(plan.steps(), &self.record);
+
+        let mut parts = self.plan_outputs(&tree, imported, &removed, &mut plan)?;
+        plan.publishes = self.has_to_publish(&tree, &plan, &parts);
+
+        // A nested stack that the template no longer has gives up all of its exports.
+        for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
+            let Some(before) = self.before(path) else { continue };
+            let listing = OutputEntries::default();
+            let references = References::default();
+            let gone = StackChanges::new(&before, listing, &references, &removed, imports::Reads::default());
+            parts.insert(path.clone(), gone);
+        }
+
+        note_moving_exports(&mut parts);
+        if self.on_export_change == OnExportChange::Refuse {
+            for part in parts.values_mut() {
+                part.difference.refuse_changes();
+            }
+        }
+
+        let mut planned = Planned::new(plan, parts, &self.record);
+        self.plan_proxy(&tree.stack(&StackPath::ROOT)?.template, &mut planned)?;
+        Ok(planned)
+    }
+
+    /// Returns the steps that turn the resources on record into those of the templates.
+    fn plan_resources(&self, tree: &StackTree<'_>, imported: &Imported) -> Result<Plan> {
+        let mut plan = stack_plan::build_restoring(
+            tree,
+            &self.record,
+            imported,
+            &self.recreate,
+            self.restoration(),
+            self.adopted.is_some(),
+        )
+        .map_err(|error| self.suggest_destroy_of_new_stack(error))?;
+
+        if let Some(adopted) = &self.adopted {
+            stack_plan::adopt(&mut plan, &adopted.resources)?;
+            stack_plan::check_adoption(tree, &self.record, imported, &plan, &adopted.resources)?;
+        }
+        stack_plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        stack_plan::companions::spare_kept_targets(&mut plan, &self.record);
+        plan.name_providers(&self.routing);
+
+        self.warn_of_uncertainties(tree, &mut plan)?;
+        plan.imports = imported.clone();
+        plan.restored_responses.clone_from(&self.restored_responses);
+        plan.stored_templates.clone_from(&self.deployed.same);
+
+        self.check_retired_imports(imported)?;
+        plan.inferred = self.inferred_origins();
+        self.keep_retired(tree, &mut plan)?;
+        self.spare_leftovers(&mut plan);
+
+        Exposure::from_records(self.records().map(|(_, record)| record))
+            .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
+        // Only a scan can tell that nobody needs an earlier value any more.
+        let remembered = self.records().flat_map(|(_, record)| record.superseded());
+        plan.untraced =
+            remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
+        Ok(plan)
+    }
+
+    /// Adds a warning for each fact that the plan had to guess.
+    fn warn_of_uncertainties(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
+        for name in tree.unwritten_in_conditions()? {
+            plan.warnings.push(format!(
+                "a condition uses the SSM parameter `{name}`, whose value is known only during the run; \
+                 this plan takes it to differ from whatever it is compared with"
+            ));
+        }
+        for id in &self.open_calls {
+            plan.warnings.push(format!(
+                "another run has begun to change `{id}`, and this plan does not know the result; a deploy finishes that \
+                 change first, and may then have more to do"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns how the outputs, exports and imports of each template change, and notes in each step of the plan which
+    /// exports it puts at risk. `removed` are the resources that the plan replaces or deletes.
+    fn plan_outputs(
+        &self,
+        tree: &StackTree<'_>,
+        imported: &Imported,
+        removed: &RemovedResources,
+        plan: &mut Plan,
+    ) -> Result<IndexMap<StackPath, StackChanges>> {
+        let retired = self.record.retired_exports();
+        let resources = stack_plan::PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(imported) };
+
+        let mut parts = IndexMap::new();
+        for (path, stack) in tree.stacks() {
+            let mut listing = exports::listing(&tree.outputs(path, known)?);
+            let mut certain = find_changing_outputs(&mut listing, |likelihood| {
+                resources.with_unknown_up_to(likelihood, || tree.outputs(path, known))
+            });
+            // A retired export that returns may have the same value, and name other resources.
+            certain.retain(|name| !retired.contains_key(name.as_str()));
+
+            let references_in = |template: &Template| {
+                listing.references(&template.output_references(&stack.conditions)).within(path)
+            };
+            let mut references = references_in(&stack.template);
+            if let Some(deployed) = self.deployed.templates.get(path) {
+                references = references.and(references_in(deployed));
+            }
+
+            let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
+            for step in &mut plan.applies {
+                let mut exports = RemovedResources::exports_at_risk(step, &before, &references);
+                // Those that the template no longer has are withdrawn in any case.
+                exports.retain(|name| listing.export_names().any(|kept| kept == name));
+                step.exports.extend(exports);
+            }
+
+            let reads = self.reads_to_record(path, imported);
+            let mut changes = StackChanges::new(&before, listing, &references, removed, reads);
+            changes.set_certain(certain, plan);
+            parts.insert(path.to_owned(), changes);
+        }
+        Ok(parts)
+    }
+
+    /// Returns what the record at a path will list as read from other stacks.
+    fn reads_to_record(&self, path: &StackPath, imported: &Imported) -> imports::Reads {
+        let mut reads = match self.own_reads.get(path) {
+            Some(reads) => imported.of(reads, self.routing.account.as_str()),
+            None => imports::Reads::default(),
+        };
+        if path.is_root() {
+            reads.depends_on = imported.unread(&self.stack.inputs.config.depends_on);
+        }
+        reads
+    }
+
+    /// Whether the records have to be written, even if no resource changes.
+    fn has_to_publish(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        parts: &IndexMap<StackPath, StackChanges>,
+    ) -> bool {
+        // Only an apply confirms macros.
+        let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
+            && Expansion::any_is_outdated(tree);
+        let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.own(path) {
+            Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),
+            None => part.listing.differs(&self.empty_record(path)),
+        };
+
+        !plan.moved_resources.is_empty()
+            || has_outdated_macros
+            || self.has_healed_attributes
+            || self.has_extended_expiry
+            || plan.retired != self.record.retired_exports()
+            || parts.iter().any(has_other_outputs)
+    }
+
+    fn empty_record(&self, path: &StackPath) -> Record {
+        Record::new(&path.record_key(self.key()))
+    }
+
+    /// Adds to the refusal of a replacement that a stack which was never deployed can simply begin anew.
+    fn suggest_destroy_of_new_stack(&self, error: Error) -> Error {
+        if error.code() != Code::CustomNamedResourceReplacement || !self.record.is_new() {
+            return error;
+        }
+
+        let stack = &self.key().stack;
+        error.hint(format!(
+            "no deploy of `{stack}` has finished yet; run `cdkdctl destroy {stack}` and deploy again, or change the fixed name"
+        ))
+    }
+}
+
+/// Finds the exports that one stack of a tree gives up and another one takes. They are not held until the clean-up.
+fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
+    let exported: BTreeSet<ExportName> =
+        parts.values().flat_map(|part| part.listing.export_names()).cloned().collect();
+
+    for gone in parts.values_mut().flat_map(|part| &mut part.difference.withdrawn) {
+        if gone.why == Why::NotExported && exported.contains(&gone.name) {
+            gone.why = Why::Moves;
+        }
+    }
+}
+
+/// Notes in a listing which values may change, and returns the keys of those that cannot. If the outputs cannot be evaluated
+/// without some values, all of them count as depending on these.
+fn find_changing_outputs(
+    listing: &mut OutputEntries,
+    evaluate: impl Fn(ChangeLikelihood) -> Result<IndexMap<String, template::OutputValue>>,
+) -> BTreeSet<String> {
+    let known = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
+    let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
+
+    for likelihood in
+        [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
+    {
+        let with_unknown = evaluate(likelihood).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
+        let unknown: Vec<String> = listing.unknown_in(&with_unknown).cloned().collect();
+        if unknown.is_empty() {
+            break;
+        }
+
+        certain.retain(|key| !unknown.contains(key));
+        if likelihood != ChangeLikelihood::Unexpected {
+            listing.may_change.extend(unknown.into_iter().map(|key| (key, likelihood)));
+        }
+    }
+    certain
+}

@@ -1,0 +1,82 @@
+//! What `resolve` tells the state machine about a stack.
+
+use serde::Serialize;
+
+use crate::run::StackRef;
+use crate::safeguard::Safeguard;
+use crate::stack_plan::Plan;
+
+/// The response of `resolve` for one stack. The next steps depend on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the response")]
+pub struct Resolved {
+    pub outcome: Changes,
+    /// The number of steps before outputs and exports are published.
+    pub applies: usize,
+    pub deletes: usize,
+    /// Whether other stacks of the run still use what this one takes away. Then its deletes wait until those
+    /// are deployed.
+    pub held: bool,
+    /// Whether the clean-up may delete a resource that other stacks may hold, so that `strong-ref-scan` has to come before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub scan: bool,
+    /// Whether the stack has a proxy stack, which must not wait for these deletes to get the new exports.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub proxy: bool,
+    /// Whether the run watches alarms, so that the stack is [staged](crate::run::steps::stage) instead of published.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watched: bool,
+    pub stack: StackRef,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Changes {
+    Changes,
+    Unchanged,
+}
+
+impl Resolved {
+    pub fn new(plan: &Plan, stack: StackRef) -> Self {
+        let changes = plan.has_steps() || plan.publishes;
+        Self {
+            outcome: if changes { Changes::Changes } else { Changes::Unchanged },
+            // `provision` may have to read attributes that only outputs use, and looks after the proxy stack.
+            applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
+            deletes: plan.deletes.len(),
+            held: plan.coordination.delays_deletes()
+                || plan.awaits_exports()
+                || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
+            scan: plan.steps().any(|step| step.is_exposed),
+            proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
+            watched: false,
+            stack: StackRef { revision: None, ..stack },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::key;
+    use crate::stack_plan::Coordination;
+
+    fn respond(plan: &Plan) -> (Changes, bool) {
+        let resolved = Resolved::new(plan, StackRef::from(&plan.key));
+        (resolved.outcome, resolved.held)
+    }
+
+    #[test]
+    fn what_the_next_steps_go_by() {
+        let plan = || Plan::new(&key("P"));
+        let names = || vec!["X".into()];
+        assert_eq!(respond(&plan()), (Changes::Unchanged, false));
+        assert_eq!(respond(&Plan { publishes: true, ..plan() }), (Changes::Changes, false));
+        // Deletes wait if stacks of the run still import a removed export, or hold the old value of a changed
+        // one.
+        let kept = Coordination { exports_kept_until_clean_up: names(), ..Coordination::default() };
+        assert_eq!(respond(&Plan { coordination: kept, ..plan() }), (Changes::Unchanged, true));
+        let replaced = Coordination { exports_of_replaced: names(), ..Coordination::default() };
+        assert_eq!(respond(&Plan { coordination: replaced, ..plan() }), (Changes::Unchanged, true));
+    }
+}

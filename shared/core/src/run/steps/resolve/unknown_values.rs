@@ -1,0 +1,46 @@
+//! Evaluates the outputs of a stack before any value is known, to learn their names.
+
+use crate::address::{ResourceAddress, StackPath};
+use crate::error::Result;
+use crate::name::ExportName;
+use crate::references::exports::{self, OutputEntries};
+use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
+use crate::value::{Node, Piece, Reason, Text};
+
+/// Returns the keys that the stack at a path will publish. Their values are mostly unknown.
+pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &StackPath) -> Result<OutputEntries> {
+    Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
+}
+
+/// The values before anything is looked up: no resource and no other stack is known.
+struct Unknown;
+
+fn unknown() -> Reason {
+    Reason::Other("known after the deploy".to_owned())
+}
+
+fn text() -> Node {
+    let mut text = Text::default();
+    text.push(Piece::Unknown(unknown()));
+    Node::Text(text)
+}
+
+impl Resources for Unknown {
+    fn reference(&self, _: &ResourceAddress) -> Node {
+        text()
+    }
+
+    fn attribute(&self, _: &ResourceAddress, _: &str) -> Result<Node> {
+        Ok(Node::Unknown(unknown()))
+    }
+}
+
+impl Imports for Unknown {
+    fn import(&self, _: &ExportName) -> Result<Node> {
+        Ok(text())
+    }
+
+    fn output(&self, _: &OutputRead) -> Result<Node> {
+        Ok(text())
+    }
+}
