@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use serde_json::Value;
 
+use crate::arn::Arn;
+
 /// Texts that come from elsewhere than a secret. Case is ignored, because AWS changes that of names.
 #[derive(Clone, Default)]
 pub struct KnownTexts(BTreeSet<String>);
@@ -38,7 +40,7 @@ impl KnownTexts {
 
 pub fn is_arn(text: &str) -> bool {
     text.starts_with("arn:aws")
-        && text.split(':').count() >= 6
+        && Arn::parse(text).is_some()
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/-_.+@*$!".contains(letter))
 }
 

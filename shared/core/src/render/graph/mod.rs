@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::address::ResourceAddress;
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::references::edges::Extract;
@@ -334,6 +334,14 @@ impl Read {
     }
 }
 
+/// Returns `Queues` for the logical id `QueuesNestedStackQueuesNestedStackResource1A2B3C4D`, and any other id as it is.
+fn without_nested_stack_suffix(logical_id: &str) -> &str {
+    match logical_id.split_once("NestedStack") {
+        Some((own, rest)) if !own.is_empty() && rest.contains("NestedStackResource") => own,
+        _ => logical_id,
+    }
+}
+
 /// A box of the drawing: a stack with a record, or a source that only the record of another stack names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Vertex {
@@ -348,13 +356,13 @@ impl Vertex {
 
     /// Returns the name without what CDK adds to that of a nested stack.
     fn short_name(&self) -> String {
-        let short = |part: &'_ str| {
-            let own = part
-                .split_once("NestedStack")
-                .filter(|(own, rest)| !own.is_empty() && rest.contains("NestedStackResource"));
-            own.map_or(part, |(own, _)| own).to_owned()
-        };
-        self.name.split('~').map(short).collect::<Vec<_>>().join("~")
+        let (root, nested) = StackPath::split_stack_name(&self.name);
+
+        let mut short = StackPath::ROOT.child(without_nested_stack_suffix(root));
+        for logical_id in nested.segments() {
+            short = short.child(without_nested_stack_suffix(&logical_id));
+        }
+        short.to_string()
     }
 
     fn source(source: &VertexId) -> Self {
