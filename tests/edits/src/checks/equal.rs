@@ -29,8 +29,28 @@ pub fn describe(account: &Account, snapshot: &Snapshot) -> Description {
 /// move leaves these tags as they are. API Gateway repeats the generated id of a path.
 const OF_CREATION: [&str; 4] = ["cdkd:stack", "cdkd:logical-id", "cdkd:token", "cacheNamespace"];
 
-fn is_mark(tag: &Value) -> bool {
-    OF_CREATION.iter().any(|mark| tag["Key"] == *mark || tag["key"] == *mark)
+/// The tags that CloudFormation gives to a resource that it updates. They stay when it gives the resource up, and only AWS can
+/// remove them (cloudformation-coverage-roadmap, 1049).
+const OF_CLOUDFORMATION: [&str; 3] =
+    [STACK_NAME, "aws:cloudformation:stack-id", "aws:cloudformation:logical-id"];
+const STACK_NAME: &str = "aws:cloudformation:stack-name";
+
+/// Returns the keys that do not count among the tags of one resource. `stack_name` is the value of its tag [`STACK_NAME`].
+/// The tags of CloudFormation count unless they name a temporary stack.
+fn ignored_keys(stack_name: Option<&Value>) -> Vec<&'static str> {
+    let mut keys = OF_CREATION.to_vec();
+    if stack_name.and_then(Value::as_str).is_some_and(|name| name.starts_with("cdkd-resource-")) {
+        keys.extend(OF_CLOUDFORMATION);
+    }
+    keys
+}
+
+/// Returns the key and the value of an item in a list of tags. Services differ in how they spell these members.
+fn as_tag(item: &Value) -> Option<(&str, &Value)> {
+    match item["Key"].as_str() {
+        Some(key) => Some((key, &item["Value"])),
+        None => Some((item["key"].as_str()?, &item["value"])),
+    }
 }
 
 /// Replaces names, and sorts members and lists. No list in a description has an order that matters to this app.
@@ -38,15 +58,20 @@ fn normalized(value: &Value, replace: &impl Fn(&str) -> String) -> Value {
     match value {
         Value::String(text) => replace(text).into(),
         Value::Array(items) => {
+            let stack_tag = items.iter().filter_map(as_tag).find(|(key, _)| *key == STACK_NAME);
+            let ignored = ignored_keys(stack_tag.map(|(_, name)| name));
+            let counts = |item: &&Value| as_tag(item).is_none_or(|(key, _)| !ignored.contains(&key));
+
             let mut items: Vec<Value> =
-                items.iter().filter(|item| !is_mark(item)).map(|item| normalized(item, replace)).collect();
+                items.iter().filter(counts).map(|item| normalized(item, replace)).collect();
             items.sort_by_cached_key(Value::to_string);
             items.into()
         }
         Value::Object(members) => {
+            let ignored = ignored_keys(members.get(STACK_NAME));
             let sorted: BTreeMap<_, _> = members
                 .iter()
-                .filter(|(name, _)| !OF_CREATION.contains(&name.as_str()))
+                .filter(|(name, _)| !ignored.contains(&name.as_str()))
                 .map(|(name, value)| (name, normalized(value, replace)))
                 .collect();
             sorted.into_iter().collect()
