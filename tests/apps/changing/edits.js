@@ -110,6 +110,8 @@ module.exports = {
   "subscribe": on("subscribed"),
   "unsubscribe": off("subscribed"),
   "describe-secret": swap("secretDescribed", true, undefined),
+  "add-secret-key": on("secretKey"),
+  "remove-secret-key": off("secretKey"),
   "change-notification-filter": swap("suffix", ".jpg", ".png"),
   "add-notification": on("removalsTold"),
   "remove-notification": off("removalsTold"),

@@ -118,6 +118,10 @@ class Shop extends cdk.Stage {
     stores.secret = new cdk.aws_secretsmanager.Secret(stack, state.secretId, {
       description: state.secretDescribed ? "The token of the payment service" : undefined,
     });
+    if (state.secretKey) {
+      // With `encryptionKey`, the policy of the key would name a role of the stack that reads the secret, which is a cycle.
+      stores.secret.node.defaultChild.kmsKeyId = new cdk.aws_kms.Key(stack, "TokenKey").keyArn;
+    }
 
     stores.uploads = new s3.Bucket(stack, state.uploadsId, { ...emptied, versioned: true });
     const jobs = new cdk.aws_s3_notifications.SqsDestination(this.jobs);

@@ -29,7 +29,13 @@ pub fn add(survey: &mut Survey<'_>) -> Result<()> {
         survey.add("AWS::DynamoDB::Table", text(name), description);
     }
     for secret in items(&api.json(Json::SecretsManager, "ListSecrets", &json!({}))?["SecretList"]) {
-        survey.add("AWS::SecretsManager::Secret", text(&secret["ARN"]), only(secret, "Description Tags"));
+        let mut description = only(secret, "Description Tags");
+        let details =
+            api.json(Json::SecretsManager, "DescribeSecret", &json!({ "SecretId": secret["ARN"] }))?;
+        if !["", "alias/aws/secretsmanager"].contains(&text(&details["KmsKeyId"])) {
+            description["hasOwnKey"] = json!(true);
+        }
+        survey.add("AWS::SecretsManager::Secret", text(&secret["ARN"]), description);
     }
     Ok(())
 }
