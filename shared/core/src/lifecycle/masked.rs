@@ -15,7 +15,7 @@ use crate::stack_plan::masked::{assume_same, name_values, readable_masked_attrib
 use crate::stack_plan::masked_responses::RestoredResponse;
 use crate::stack_plan::snapshots::{self, Capture};
 use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
-use crate::state::{Change, ResourceState};
+use crate::state::{Change, Record, ResourceState};
 
 impl Deploy<'_> {
     /// Gives the values on record the stored forms of the target, wherever both stand for the same value.
@@ -148,7 +148,40 @@ impl Engine<'_> {
         self.change(vec![put(address, state)]).await.map(drop)
     }
 
-    /// Returns the plan with the stored forms that this run has found to mean the same. An undo has no reason to send the earlier ones.
+    /// Begins an undo by putting the plain texts from before the run on record again, so that its calls send these. A reference
+    /// would be read anew, and its secret may have been rotated since.
+    pub(super) async fn restore_plain_texts(&self, plan: &Plan) -> Result<()> {
+        let nonce = &self.settings.budget.nonce;
+        if self.record().resource_states().all(|(_, state)| state.respelled_by(nonce).is_empty()) {
+            return Ok(());
+        }
+        let respelled = self.with_respelled_values(plan);
+
+        // Snapshots show their sources as the undo will leave them, with either form.
+        let mut with_references = self.record().clone();
+        let mut with_plain_texts = with_references.clone();
+        let mut changes = Vec::new();
+        for (step, respelled) in plan.applies.iter().zip(respelled.applies) {
+            let (Some(before), Some(respelled)) = (&step.before, respelled.before) else { continue };
+            let mut after_undo = respelled.clone();
+
+            let present = self.resource(&step.id);
+            if let Some(state) = present.and_then(|state| state.with_plain_texts_from(before, nonce)) {
+                changes.push(put(&step.id, state));
+                after_undo = respelled.with_plain_texts_from(before, nonce).unwrap_or(after_undo);
+            }
+            with_references.put_resource(&step.id, respelled);
+            with_plain_texts.put_resource(&step.id, after_undo);
+        }
+        if changes.is_empty() {
+            return Ok(());
+        }
+
+        changes.extend(keep_snapshots_current(&with_references, &with_plain_texts, &|_| true));
+        self.change(changes).await.map(drop)
+    }
+
+    /// Returns the plan with the stored forms that this run has found to mean the same, so that an undo sends no mask.
     pub(super) fn with_respelled_values(&self, plan: &Plan) -> Plan {
         let nonce = &self.settings.budget.nonce;
         let mut plan = plan.clone();
@@ -164,7 +197,7 @@ impl Engine<'_> {
         plan
     }
 
-    /// Ends an undo by putting the stored forms from before the run on record again.
+    /// Ends an undo by putting the masks and references from before the run on record again.
     ///
     /// The forms meant the same only at the time of the run. If a reference stayed on record, the next deploy of the same template would
     /// see no change, although the secret may have been rotated since.
@@ -190,21 +223,33 @@ impl Engine<'_> {
         is_wanted: &dyn Fn(&ResourceAddress) -> bool,
     ) -> Vec<Change> {
         let before = self.record();
-        let outdated_before: BTreeSet<&ResourceAddress> = snapshots::outdated(&before).collect();
         let mut after = before.clone();
         after.put_resource(address, state.clone());
 
         let mut changes = vec![put(address, state.clone())];
-        for id in snapshots::outdated(&after).filter(|id| !outdated_before.contains(id)) {
-            let Some(mut snapshot) = after.resource(id) else { continue };
-            let needs = snapshot.dependency_list();
-            if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
-                capture.note(&mut snapshot, &after, is_wanted);
-                changes.push(put(id, snapshot));
-            }
-        }
+        changes.extend(keep_snapshots_current(&before, &after, is_wanted));
         changes
     }
+}
+
+/// Returns the changes that keep snapshots current, where two records differ only in the stored forms of their sources.
+fn keep_snapshots_current(
+    before: &Record,
+    after: &Record,
+    is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+) -> Vec<Change> {
+    let outdated_before: BTreeSet<&ResourceAddress> = snapshots::outdated(before).collect();
+
+    let mut changes = Vec::new();
+    for id in snapshots::outdated(after).filter(|id| !outdated_before.contains(id)) {
+        let Some(mut snapshot) = after.resource(id) else { continue };
+        let needs = snapshot.dependency_list();
+        if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
+            capture.note(&mut snapshot, after, is_wanted);
+            changes.push(put(id, snapshot));
+        }
+    }
+    changes
 }
 
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {

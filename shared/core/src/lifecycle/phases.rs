@@ -202,6 +202,7 @@ impl Engine<'_> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
 
+        Box::pin(self.restore_plain_texts(plan)).await?;
         let respelled = self.with_respelled_values(plan);
         let rollback = Rollback::new(self, &respelled, options.restoration, scope);
         let rollback_error = match Box::pin(rollback.run(is_resumed)).await {

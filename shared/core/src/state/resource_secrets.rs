@@ -8,8 +8,9 @@ use super::ResourceState;
 use crate::json;
 use crate::schema::is_custom;
 use crate::secrets::attribute_store;
+use crate::secrets::dynamic_reference::HEAD;
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
-use crate::value::{GeneratedSecret, Node};
+use crate::value::{GeneratedSecret, MASK, Node};
 
 impl ResourceState {
     /// Returns the properties with their references to secrets.
@@ -110,6 +111,29 @@ impl ResourceState {
             own.respelled_by.clone_from(&earlier.own().respelled_by);
         });
         (state.properties() == earlier.properties()).then_some(state)
+    }
+
+    /// Takes back what the run with this nonce has [respelled](Self::respell), wherever `earlier` has the plain text.
+    ///
+    /// Returns `None` if there is no such place.
+    pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {
+        let was_plain = |pointer: &String| {
+            let text = earlier.properties().pointer(pointer).and_then(json::scalar);
+            text.is_some_and(|text| !text.contains(MASK) && !text.contains(HEAD))
+        };
+        let (plain, hidden): (Vec<String>, Vec<String>) =
+            self.respelled_by(nonce).into_iter().partition(was_plain);
+        if plain.is_empty() || !self.is_same_resource(earlier) {
+            return None;
+        }
+
+        let mut state = self.clone();
+        state.respell(&earlier.lifted(), &plain, nonce);
+        state.change_own(|own| {
+            own.respelled_by.set((!hidden.is_empty()).then(|| nonce.to_owned()));
+            own.respelled.set_items(hidden);
+        });
+        Some(state)
     }
 
     /// Returns the JSON pointers that the run with this nonce has [respelled](Self::respell).
