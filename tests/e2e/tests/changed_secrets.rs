@@ -69,6 +69,43 @@ fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
 }
 
 #[test]
+fn an_undo_returns_to_the_key_that_somebody_has_given_a_secret_by_hand() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let app = |key: Option<&str>| {
+        let mut resources = json!({
+            "S": { "Type": "AWS::SecretsManager::Secret", "Properties": { "Name": "keyed-by-hand", "GenerateSecretString": {} } },
+        });
+        if let Some(key) = key {
+            resources["S"]["Properties"]["KmsKeyId"] = json!(key);
+            resources["Bad"] = setting(&json!("{{resolve:secretsmanager:absent}}"));
+            resources["Bad"]["DependsOn"] = json!("S");
+        }
+        Stack::with("KeyedByHand", &resources)
+    };
+    let [by_hand, other] = [(); 2].map(|()| {
+        let created = api.json(Json::Kms, "CreateKey", &json!({})).unwrap();
+        created["KeyMetadata"]["Arn"].as_str().unwrap().to_owned()
+    });
+    world.deploy(app(None));
+
+    let patch = json!([{ "op": "add", "path": "/KmsKeyId", "value": by_hand }]).to_string();
+    let secret = world.physical_id("KeyedByHand", "S");
+    let request =
+        json!({ "TypeName": "AWS::SecretsManager::Secret", "Identifier": secret, "PatchDocument": patch });
+    api.json(Json::CloudControl, "UpdateResource", &request).unwrap();
+
+    for key in [&by_hand, &other] {
+        let failure = world.try_deploy(app(Some(key))).refused("SecretNotFound");
+        assert_eq!(failure["details"]["outcome"], "rolledBack", "{failure}");
+
+        let described =
+            api.json(Json::SecretsManager, "DescribeSecret", &json!({ "SecretId": secret })).unwrap();
+        assert_eq!(described["KmsKeyId"], *by_hand);
+    }
+}
+
+#[test]
 fn a_secret_leaves_its_key_before_that_is_deleted() {
     let world = world_of_cloud_control();
     let api = world.aws.api();

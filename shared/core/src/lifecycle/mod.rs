@@ -23,6 +23,7 @@ mod offers;
 mod phases;
 mod recover;
 mod remains;
+mod secret_key;
 mod snapshots;
 mod stages;
 mod step_log;

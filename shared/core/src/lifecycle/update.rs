@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::create::superseded;
 use super::engine::{Engine, finish, put};
+use super::secret_key::restore_key_set_by_hand;
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
 use crate::error::Result;
@@ -42,7 +43,9 @@ impl Target<'_> {
                 operation["value"] = stack_plan::updatable(&self.schema, &name, value);
             }
         }
+
         self.drop_unknown_secrets(state, &mut patch);
+        restore_key_set_by_hand(self, state, &mut patch);
         patch
     }
 
@@ -96,7 +99,8 @@ impl Engine<'_> {
     /// Sends one patch, or several if AWS makes only some of the changes at once. Each goes on record, so that a rollback or the next
     /// run goes on from there.
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
-        let mut state = state.clone();
+        let mut state = self.note_key_set_by_hand(target, state).await?;
+
         while let Some(way) = target.way_through(&state) {
             finish!(self.wait_for_indexes(target, &state).await);
             let Some(next) = self.intermediate_target(target, &state, way).await? else { break };

@@ -53,6 +53,8 @@ pub(crate) struct OwnMetadata {
     pub respelled: List<String>,
     /// The nonce of the run that has done that.
     pub respelled_by: Field<String>,
+    /// The key that a secret had in AWS before a template gave it one. An undo returns to it.
+    pub key_set_by_hand: Field<String>,
     /// The create has not ended.
     pub unfinished: Field<bool>,
     /// The token of the Cloud Control request for a resource that has not stabilized.
