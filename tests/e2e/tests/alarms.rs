@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, producer_of, setting, world};
 use cdkd_fault_proxy::{FaultRule, When};
-use cdkd_test_support::{Json, Query};
+use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
+use crate::adopt_production::attribute;
 use crate::command::{folder, run, text};
 use crate::lifecycle::resources::table;
 use crate::restored::{has_marker, mark, queue, retained, stack};
@@ -383,4 +384,42 @@ fn the_alarm_of_a_follower_undoes_the_deploy_of_its_producer() {
     alarm.go_off();
     rolled_back(&world, &execution);
     assert_eq!([world.held("Followed"), world.held("Following")], ["good", &before]);
+}
+
+#[test]
+fn an_undo_sends_the_typed_password_although_its_reference_was_rotated() {
+    // The typed password would be a finding for the other tests of a shared account.
+    let world = World::start(Options::default());
+    world.change_settings(&json!({ "s3_settling": 0 }));
+    let api = world.aws.api();
+    let typed = "Zq7-typed-into-the-function";
+    api.json(Json::SecretsManager, "CreateSecret", &json!({ "Name": "turns", "SecretString": typed }))
+        .unwrap();
+
+    let resources = |password: &str, number: u32| {
+        let trust = json!({ "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" });
+        let code = "import os\ndef handler(event, context):\n    return os.environ['PASSWORD']\n";
+        json!({
+            "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": { "Statement": [trust] } } },
+            "Fn": { "Type": "AWS::Lambda::Function", "Properties": {
+                "FunctionName": "turning", "Role": attribute("Role", "Arn"), "Runtime": "python3.13", "Handler": "index.handler",
+                "Code": { "ZipFile": code }, "Description": number.to_string(),
+                "Environment": { "Variables": { "PASSWORD": password } },
+            } },
+            format!("Version{number:032}"): { "Type": "AWS::Lambda::Version", "Properties": { "FunctionName": { "Ref": "Fn" } } },
+        })
+    };
+    let old = || Stack::with("Turning", &resources(typed, 1));
+    world.deploy(old());
+
+    let alarm = Alarm::create(&world, "turning");
+    let new = Stack::with("Turning", &resources("{{resolve:secretsmanager:turns}}", 2));
+    let execution = start_watching(&world, new, alarm.input(1));
+    let rotated = json!({ "SecretId": "turns", "SecretString": "Zq7-rotated-during-the-run" });
+    api.json(Json::SecretsManager, "PutSecretValue", &rotated).unwrap();
+    alarm.go_off();
+    rolled_back(&world, &execution);
+
+    assert_eq!(api.invoke("turning", &json!({})).unwrap(), typed);
+    assert_eq!(world.deploy(old()).word(), "unchanged");
 }

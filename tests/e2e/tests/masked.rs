@@ -149,48 +149,6 @@ fn s25_a_damaged_record_heals_without_a_call_or_is_refused() {
 }
 
 #[test]
-fn an_undo_sends_the_typed_password_although_its_reference_was_rotated() {
-    // The typed password would be a finding for the other tests of a shared account.
-    let world = World::start(Options::default());
-    world.change_settings(&json!({ "s3_settling": 0 }));
-    let typed = "Zq7-typed-into-the-function";
-    secrets_manager(&world, "CreateSecret", &json!({ "Name": "turns", "SecretString": typed }));
-
-    let api = world.aws.api().clone();
-    let rotation = Handler::new(&world, "rotates", move |event| {
-        if event["RequestType"] != "Create" {
-            return Some(success(event, "rotation", &json!({})));
-        }
-        let rotated = json!({ "SecretId": "turns", "SecretString": "Zq7-rotated-during-the-run" });
-        api.json(Json::SecretsManager, "PutSecretValue", &rotated).unwrap();
-        Some(success(event, "rotation", &json!({ "Status": "FAILED", "Reason": "refused" })))
-    });
-    let resources = |password: &str, number: u32| {
-        let trust = json!({ "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" });
-        let code = "import os\ndef handler(event, context):\n    return os.environ['PASSWORD']\n";
-        json!({
-            "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": { "Statement": [trust] } } },
-            "Fn": { "Type": "AWS::Lambda::Function", "Properties": {
-                "FunctionName": "turning", "Role": attribute("Role", "Arn"), "Runtime": "python3.13", "Handler": "index.handler",
-                "Code": { "ZipFile": code }, "Description": number.to_string(),
-                "Environment": { "Variables": { "PASSWORD": password } },
-            } },
-            format!("Version{number:032}"): { "Type": "AWS::Lambda::Version", "Properties": { "FunctionName": { "Ref": "Fn" } } },
-        })
-    };
-    let old = resources(typed, 1);
-    world.deploy(Stack::with("Turning", &old));
-
-    let mut new = resources("{{resolve:secretsmanager:turns}}", 2);
-    new["Rotation"] = json!({ "Type": "Custom::Rotation", "DependsOn": "Fn", "Properties": { "ServiceToken": rotation.token } });
-    let failure = world.try_deploy(Stack::with("Turning", &new)).refused("ProvisioningFailed");
-
-    assert_eq!(failure["details"]["outcome"], "rolledBack", "{failure}");
-    assert_eq!(world.aws.api().invoke("turning", &json!({})).unwrap(), typed);
-    assert_eq!(world.deploy(Stack::with("Turning", &old)).word(), "unchanged");
-}
-
-#[test]
 fn a_reference_that_a_failed_deploy_has_brought_is_still_a_change_after_a_rotation() {
     // The typed passwords would be findings for the other tests of a shared account.
     let world = World::start(Options::default());
