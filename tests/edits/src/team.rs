@@ -235,6 +235,14 @@ impl Team {
 
     /// Returns whether the deploy has succeeded.
     fn attempt(&mut self, way: Way, commit: &Commit, additions: &Additions) -> Result<bool> {
+        // A deploy that names its stacks may have no question, and then it shows no plan. A refusal is left to the deploy.
+        if way != Way::Pipeline && !commit.alone.is_empty() {
+            let assembly = commit.assembly.to_string_lossy();
+            let mut plan = vec!["plan", &assembly, "--app-name", APP_NAME];
+            plan.extend(additions.arguments.iter().map(String::as_str));
+            let _refusal = self.account.run(&plan);
+        }
+
         let attempt = self.deployer.deploy(way, &self.account, commit, additions)?;
         self.output.push_str(&attempt.output);
         Ok(attempt.succeeded)
