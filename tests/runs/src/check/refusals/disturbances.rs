@@ -1,12 +1,18 @@
 //! Confirms that a fault or another run explains an error.
 
 use super::Scene;
-use crate::aws::faults::{MESSAGE, Target};
+use crate::aws::faults::{MESSAGE, Mishap, Target};
 use crate::run::{Failure, Run};
 
 impl Scene<'_> {
     /// An error has to name its fault. A request for a resource that only has to be repeated is no reason to fail.
     pub(super) fn is_caused_by_fault(&self, run: &Run, failure: &Failure) -> bool {
+        // If a person has invoked a function, no state machine invokes it again when its process dies.
+        let has_died = self.faults.iter().any(|fault| matches!(fault.mishap, Mishap::Dies | Mishap::Killed));
+        if run.execution.is_empty() && failure.code == "Runtime.ExitError" && has_died {
+            return true;
+        }
+
         let said = format!("{} {}", failure.message, run.result);
         let is_named = said.contains(MESSAGE) || said.contains("S3 denied access");
 
