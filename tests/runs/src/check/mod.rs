@@ -504,6 +504,9 @@ impl Checker {
 
     /// Removes the stacks that CloudFormation manages, whoever imports from them.
     pub fn remove_stacks_of_cloudformation(&mut self, account: &Account) {
+        // A request of a dead function may have arrived since the last check, which has not seen it.
+        let unchecked = std::mem::take(&mut account.cloud.borrow_mut().changes);
+
         let mut stacks = account.cloudformation.borrow_mut();
         stacks.remove(IMPORTER, IMPORTER);
         let gone: Vec<_> =
@@ -529,7 +532,8 @@ impl Checker {
         }
         stacks.by_name.retain(|_, stack| stack.template["Outputs"] != json!({}));
         drop(stacks);
-        account.cloud.borrow_mut().changes.clear();
+
+        account.cloud.borrow_mut().changes = unchecked;
         self.view = View::of(account);
     }
 
