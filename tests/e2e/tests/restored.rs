@@ -231,6 +231,27 @@ fn a_retained_queue_returns_from_a_stack_that_has_been_destroyed() {
 }
 
 #[test]
+fn a_queue_that_a_failed_destroy_has_retained_returns_by_its_id() {
+    let world = world();
+    let api = world.aws.api();
+    let bucket = json!({ "Type": "AWS::S3::Bucket", "Properties": { "BucketName": "restored-half" } });
+    let resources = json!({ "Q": retained(queue()), "Files": bucket });
+    world.deploy(stack("RestoredHalf", &json!("one"), &resources));
+    world.deploy(stack("RestoredHalf", &json!("two"), &resources));
+    let url = mark(&world, "RestoredHalf", "Q");
+    api.put_object("restored-half", "order", b"kept").unwrap();
+    world.try_destroy(&["RestoredHalf"]).refused("ProvisioningFailed");
+
+    run(api, &["rollback", "RestoredHalf", "--dry-run"]).shows("is created empty");
+
+    let given = format!("RestoredHalf:Q={url}");
+    run(api, &["rollback", "RestoredHalf", "--adopt", &given, "--yes"]).shows("deployed");
+    assert_eq!(world.held("RestoredHalf"), "one");
+    assert!(has_marker(&world, "RestoredHalf", "Q", &url));
+    assert_eq!(api.list_objects("restored-half", "").unwrap(), ["order"]);
+}
+
+#[test]
 fn a_retained_policy_is_written_anew() {
     let world = world();
     let api = world.aws.api();
