@@ -150,6 +150,8 @@ pub struct Checker {
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
+    /// The serials of the resources that a destroy has retained before it failed, and that no stack has had since.
+    given_up: BTreeSet<u64>,
     failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
@@ -330,6 +332,7 @@ impl Checker {
         self.failed_updates.extend(failed_updates);
         self.known = known.into();
         self.note_imported(runs, &after);
+        self.note_given_up(runs, &after);
         self.has_used_cdk_storage |=
             runs.iter().any(|run| run.intent.options.use_cdk_bootstrap_assets == Some(true));
         self.early_outcomes.extend(early_outcomes);
@@ -459,6 +462,22 @@ impl Checker {
             let serials: Vec<u64> =
                 adopted.chain(taken_over).filter_map(|id| Some(after.resources.get(id)?.serial)).collect();
             self.imported.extend(serials);
+        }
+    }
+
+    fn note_given_up(&mut self, runs: &[Run], after: &View) {
+        let destroys = runs.iter().filter(|run| run.intent.command == Command::Destroy);
+        let half_destroyed: Vec<StackName> = destroys
+            .flat_map(|run| run.intent.stacks.iter().copied())
+            .filter(|stack| after.stack(*stack).has_record)
+            .collect();
+
+        for (id, resource) in &after.resources {
+            if STACKS.iter().any(|stack| after.stack(*stack).lists(id)) {
+                self.given_up.remove(&resource.serial);
+            } else if half_destroyed.iter().any(|stack| self.view.stack(*stack).lists(id)) {
+                self.given_up.insert(resource.serial);
+            }
         }
     }
 
