@@ -1,0 +1,181 @@
+//! Follows which stacks may change each resource, and which resources may stay in AWS without a stack.
+
+use std::collections::BTreeSet;
+
+use super::Checker;
+use super::view::View;
+use crate::app::{STACKS, StackName};
+use crate::aws::Account;
+use crate::aws::cloud::{Change, Operation};
+use crate::run::{Command, Run};
+
+impl Checker {
+    /// A rollback to a deploy in which a resource was forgotten forgets whatever has its logical id now.
+    pub(super) fn note_forgotten(&mut self, runs: &[Run]) {
+        for intent in runs
+            .iter()
+            .map(|run| &run.intent)
+            .filter(|intent| intent.is_rollback() && intent.changes_resources())
+        {
+            let reach = self.past.reach(intent);
+            for stack in intent.stacks.iter().copied() {
+                for (path, id) in reach.pictures_of(stack).flat_map(|picture| &picture.forgotten) {
+                    self.known.entry(stack).or_default().forgotten.insert(path.clone(), id.clone());
+                    let now = self.view.stack(stack).ids.get(path).and_then(|id| self.view.resources.get(id));
+                    self.may_stay.extend(now.map(|resource| resource.serial));
+                }
+            }
+        }
+    }
+
+    /// Notes who has created what, and what the runs were allowed to take or to leave.
+    pub(super) fn note_owners(&mut self, account: &Account, runs: &[Run], after: &View, changes: &[Change]) {
+        for change in changes.iter().filter(|change| change.operation == Operation::Create) {
+            if let Ok(serial) = change.result {
+                self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
+                self.former_owners.insert(serial, change.actor.stack.chars().take(1).collect());
+            }
+        }
+        self.may_stay.extend(&account.cloud.borrow().retained);
+
+        // What was still to be deleted does not go to CloudFormation (docs/release.md).
+        for stack in STACKS.into_iter().filter(|name| after.stack(*name).is_in_cloudformation) {
+            let seen = self.view.stack(stack);
+            let is_left =
+                |id: &String| seen.lists(id) && !after.stack(stack).ids.values().any(|listed| listed == id);
+            if !self.is_plain(stack) {
+                self.may_stay.extend(
+                    after.resources.iter().filter(|(id, _)| is_left(id)).map(|(_, resource)| resource.serial),
+                );
+            }
+        }
+
+        for run in runs.iter().filter(|run| run.intent.changes_resources()) {
+            let members = self.members(run);
+            let intent = &run.intent;
+            let forgotten = members
+                .iter()
+                .filter(|member| intent.input["retainAll"] == true && after.stack(**member).has_proxy);
+            self.forgotten.extend(forgotten.map(char::to_string));
+
+            let warnings = format!("{} {}", run.result["warnings"], run.result["error"]);
+            for (id, resource) in self.view.resources.iter().chain(&after.resources) {
+                let owners = self.owners.entry(resource.serial).or_default();
+                if intent.moves && !owners.is_disjoint(&members) {
+                    owners.extend(&intent.stacks);
+                }
+
+                // A run may take back what its stacks have left in AWS.
+                let was_own = self
+                    .former_owners
+                    .get(&resource.serial)
+                    .is_some_and(|owners| !owners.is_disjoint(&members));
+                let may_return = intent.command != Command::Destroy;
+                // A stack keeps its claim while it has a journal, although that may be about something else.
+                let has_journal =
+                    |owner: &StackName| STACKS.contains(owner) && self.view.stack(*owner).has_journal;
+                let is_unlisted = owners.iter().all(has_journal)
+                    && !STACKS.iter().any(|name| self.view.stack(*name).lists(id));
+                let is_free = owners.is_empty() || is_unlisted && self.view.resources.contains_key(id);
+                if may_return && is_free && was_own {
+                    owners.extend(&intent.stacks);
+                    // A follower takes back only what was its own.
+                    owners.extend(&self.former_owners[&resource.serial] & &members);
+                }
+                owners.extend(intent.adopted.get(id));
+                self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));
+
+                // The template that replaces a resource decides whether the old one stays.
+                let is_retained_now = members.iter().any(|stack| {
+                    let version = intent.versions.get(stack).copied().or(self.view.stack(*stack).version);
+                    let resources = version.into_iter().flat_map(|version| &self.versions[version].resources);
+                    let mut retained = resources.filter(|(_, resource)| resource.is_retained);
+                    retained.any(|(slot, resource)| {
+                        self.view.stack(*stack).ids.get(&resource.path(*slot)) == Some(id)
+                    })
+                });
+                let is_replaced =
+                    !STACKS.iter().any(|name| after.stack(*name).ids.values().any(|listed| listed == id));
+                let is_named = warnings.split('`').any(|quoted| quoted == id)
+                    && !STACKS.iter().any(|name| after.stack(*name).lists(id));
+                // Beside another run, the logical id to retain may stand for a new resource.
+                let is_retained = runs.len() > 1
+                    && (intent.input.get("retain").is_some() || intent.input.get("retainAll").is_some())
+                    && owners
+                        .iter()
+                        .any(|name| intent.stacks.contains(name) && !after.stack(*name).lists(id));
+                // Whoever keeps a logical id also keeps the replaced resources that wait for their deletes under it.
+                let is_kept_along = intent.stacks.iter().map(|name| self.view.stack(*name)).any(|seen| {
+                    seen.pending
+                        .get(id)
+                        .and_then(|path| seen.ids.get(path))
+                        .is_some_and(|live| intent.kept.contains(live))
+                });
+                if intent.kept.contains(id)
+                    || is_kept_along
+                    || is_named
+                    || run.has_left_remnant(id)
+                    || is_retained
+                    || is_retained_now && is_replaced
+                {
+                    self.may_stay.insert(resource.serial);
+                }
+            }
+        }
+    }
+
+    pub(super) fn note_imported(&mut self, runs: &[Run], after: &View) {
+        for run in runs.iter().filter(|run| run.has_succeeded() && run.intent.command != Command::Plan) {
+            let is_adoption = |stack: &&StackName| {
+                run.intent.command == Command::Adopt && self.view.stack(**stack).is_in_cloudformation
+            };
+            let adopted =
+                run.intent.stacks.iter().filter(is_adoption).flat_map(|name| after.stack(*name).ids.values());
+            let taken_over = run.intent.adopted.keys().filter(|id| self.is_of_nobody_before(id, after));
+            let serials: Vec<u64> =
+                adopted.chain(taken_over).filter_map(|id| Some(after.resources.get(id)?.serial)).collect();
+            self.imported.extend(serials);
+        }
+    }
+
+    pub(super) fn note_given_up(&mut self, runs: &[Run], after: &View) {
+        let destroys = runs.iter().filter(|run| run.intent.command == Command::Destroy);
+        let half_destroyed: Vec<StackName> = destroys
+            .flat_map(|run| run.intent.stacks.iter().copied())
+            .filter(|stack| after.stack(*stack).has_record)
+            .collect();
+
+        for (id, resource) in &after.resources {
+            if STACKS.iter().any(|stack| after.stack(*stack).lists(id)) {
+                self.given_up.remove(&resource.serial);
+            } else if half_destroyed.iter().any(|stack| self.view.stack(*stack).lists(id)) {
+                self.given_up.insert(resource.serial);
+            }
+        }
+    }
+
+    /// Whether a resource was on no record, and still exists.
+    fn is_of_nobody_before(&self, id: &str, after: &View) -> bool {
+        let serial = |view: &View| view.resources.get(id).map(|resource| resource.serial);
+        serial(&self.view) == serial(after) && !STACKS.iter().any(|name| self.view.stack(*name).lists(id))
+    }
+
+    /// Takes resources from the stacks that have let go of them, unless that would hide a leak.
+    pub(super) fn narrow_owners(&mut self) {
+        for (id, resource) in &self.view.resources {
+            let owners = self.owners.entry(resource.serial).or_default();
+            let has_it = |owner: &StackName| {
+                let seen = STACKS.contains(owner).then(|| self.view.stack(*owner));
+                let mut departures = STACKS.iter().flat_map(|name| &self.view.stack(*name).departures);
+                seen.is_none_or(|seen| {
+                    seen.has_journal || seen.lists(id) || seen.ids.values().any(|listed| listed == id)
+                }) || departures.any(|departure| departure.id == *id && departure.to.0 == *owner)
+            };
+            let left: BTreeSet<_> = owners.iter().copied().filter(has_it).collect();
+            self.former_owners.entry(resource.serial).or_default().extend(&left);
+            if !left.is_empty() || self.may_stay.contains(&resource.serial) {
+                *owners = left;
+            }
+        }
+    }
+}
