@@ -227,6 +227,10 @@ pub struct Deploy {
     /// Whether queues and things of nobody are taken over if the app has their names.
     #[serde(skip_serializing_if = "is_default")]
     pub adopts_resources: bool,
+    /// The resources that are taken over because an error has said that their names are taken. Each has its stack, its path there, and
+    /// its physical id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namesakes: Vec<(StackName, String, String)>,
     /// Whether a dry run comes first, with which the deploy is compared.
     #[serde(skip_serializing_if = "is_default")]
     pub is_planned: bool,

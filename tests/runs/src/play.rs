@@ -524,6 +524,10 @@ impl Player<'_> {
                 }
             }
         }
+        for (name, path, id) in &deploy.namesakes {
+            existing[name.to_string()][path] = json!(id);
+            adopted.insert(id.clone(), *name);
+        }
         let adopted_things =
             if deploy.adopts_resources { self.adoptable_things(&app, &stacks) } else { BTreeMap::new() };
         for ((name, logical_id), id) in &adopted_things {

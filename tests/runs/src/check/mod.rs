@@ -194,6 +194,10 @@ impl Checker {
         })
     }
 
+    pub fn version(&self, number: usize) -> &Stack {
+        &self.versions[number]
+    }
+
     pub fn published(&self, stack: StackName) -> Option<&Stack> {
         self.versions.get(self.view.stack(stack).version?)
     }

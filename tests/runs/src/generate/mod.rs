@@ -529,6 +529,7 @@ impl Generator {
             parameter: (self.chance(15) || self.has(Feature::Conditions, 10)).then(|| self.random.u8(..3)),
             tag: self.chance(4).then(|| self.random.u8(..3)),
             lost_things: Vec::new(),
+            namesakes: Vec::new(),
             notifies: self.chance(4),
             adopts_resources: self.has(Feature::Names, 60),
             is_planned: self.has(Feature::Plans, 60),

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
 
 use super::Player;
-use crate::app::{Edit, Role, STACKS, Setting, Stack, StackName, app_of, things};
+use crate::app::{Edit, Resource, Role, STACKS, Setting, Stack, StackName, app_of, is_nested, things};
+use crate::aws::cloud::{Refusal, queue_url};
+use crate::aws::region_of;
 use crate::check::{Invariant, Reason, Violation};
 use crate::history::Deploy;
 use crate::run::{Failure, Run};
@@ -100,16 +102,60 @@ impl Player<'_> {
         loop {
             self.account.tell(|| "---- the way on".to_owned());
             let Some(intent) = self.deploy(&deploy) else { return Ok(None) };
-            let (Run { failure: Some(failure), .. }, _) = Box::pin(self.run(intent, None, &[])).await? else {
-                return Ok(None);
-            };
+            let (run, _) = Box::pin(self.run(intent, None, &[])).await?;
+            let Some(failure) = &run.failure else { return Ok(None) };
 
-            let next = with_hint(&deploy, &failure.hint);
+            let mut next = with_hint(&deploy, &failure.hint);
+            if next.adopts_resources
+                && let Some(namesake) = self.namesake(&run, failure)
+                && !next.namesakes.contains(&namesake)
+            {
+                next.namesakes.push(namesake);
+            }
+
             if next == deploy {
-                return Ok(Some(failure));
+                return Ok(Some(failure.clone()));
             }
             deploy = next;
         }
+    }
+
+    /// Returns the place of the resource that a run could not create, and the resource of nobody that has its name.
+    fn namesake(&self, run: &Run, failure: &Failure) -> Option<(StackName, String, String)> {
+        let logical_id = failure.message.strip_prefix("could not create `")?.split('`').next()?;
+        let is_in_nested_stack = failure.message.contains("of nested stack");
+
+        for (name, version) in &run.intent.versions {
+            if !["failed", "rolledBack"].contains(&run.outcome(*name)) {
+                continue;
+            }
+            for (slot, resource) in &self.checker.version(*version).resources {
+                if resource.logical_id(*slot) == logical_id
+                    && is_nested(*slot) == is_in_nested_stack
+                    && let Some(id) = self.wanted_id(*name, resource)
+                    && self.checker.is_of_nobody(&id)
+                {
+                    return Some((*name, resource.path(*slot), id));
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns the physical id that the last run was to give a resource with a fixed name.
+    fn wanted_id(&self, stack: StackName, resource: &Resource) -> Option<String> {
+        if resource.kind.has_fixed_name() {
+            return Some(resource.kind.fixed_name(resource.mark));
+        }
+
+        // The name of a queue may end with any value, which only the refused request shows.
+        let beginning = queue_url(region_of(stack), &resource.queue_name(""));
+        let cloud = self.account.cloud.borrow();
+        let refused = cloud
+            .checked_changes
+            .iter()
+            .find(|change| change.result == Err(Refusal::AlreadyExists) && change.id.starts_with(&beginning));
+        refused.map(|change| change.id.clone())
     }
 
     /// At the end of a history, an app may be refused for a lasting reason, but not for what earlier runs have left unfinished.
