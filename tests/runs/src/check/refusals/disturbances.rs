@@ -1,6 +1,7 @@
 //! Confirms that a fault or another run explains an error.
 
 use super::Scene;
+use crate::aws::cloud::Operation;
 use crate::aws::faults::{MESSAGE, Mishap, Target};
 use crate::run::{Failure, Run};
 
@@ -25,6 +26,19 @@ impl Scene<'_> {
         let is_from_aws =
             ["ProvisioningFailed", "AccessDenied", "ServiceUnavailable", "Throttled", "Unexpected"]
                 .contains(&failure.code.as_str());
-        self.runs.len() > 1 && (!is_from_aws || self.changes.iter().any(|change| change.result.is_err()))
+        let has_refusal = self.changes.iter().any(|change| change.result.is_err());
+
+        self.runs.len() > 1 && (!is_from_aws || has_refusal || self.has_other_run_taken_name(failure))
+    }
+
+    /// Whether the second run has created the resource whose name the first has found taken, before it sent a request.
+    fn has_other_run_taken_name(&self, failure: &Failure) -> bool {
+        let [_, other] = self.runs else { return false };
+
+        self.changes.iter().any(|change| {
+            change.operation == Operation::Create
+                && change.actor.execution.as_ref() == Some(&other.execution)
+                && failure.message.contains(&format!("`{}` is taken", change.id))
+        })
     }
 }
