@@ -31,7 +31,7 @@ impl Scene<'_> {
         if !intent.options.rollback || is_denied || !members.iter().all(was_at_rest) {
             return Ok(());
         }
-        self.check_cloud_is_as_before()?;
+        self.check_cloud_is_as_before(run)?;
         STACKS.into_iter().try_for_each(|stack| self.check_stack_is_as_before(run, stack))
     }
 
@@ -45,9 +45,14 @@ impl Scene<'_> {
         is_retained && !self.before.resources.contains_key(id)
     }
 
-    fn check_cloud_is_as_before(&self) -> Checked {
+    fn check_cloud_is_as_before(&self, run: &Run) -> Checked {
+        let is_exempt = |id: &str| {
+            let both = self.after.resources.get(id).zip(self.before.resources.get(id));
+            self.is_new_and_retained(id)
+                || both.is_some_and(|(is, was)| self.lacks_only_imported_texts(run, is, was))
+        };
         let comparable = |view: &View| -> BTreeMap<u64, Value> {
-            let resources = view.resources.iter().filter(|(id, _)| !self.is_new_and_retained(id));
+            let resources = view.resources.iter().filter(|(id, _)| !is_exempt(id));
             resources.map(|(_, resource)| (resource.serial, resource.comparable_properties())).collect()
         };
         let before = comparable(self.before);

@@ -156,6 +156,8 @@ pub struct Checker {
     failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
+    /// Those of them that have been updated since they were last taken over.
+    updated_since_import: BTreeSet<u64>,
     /// Those of them that a stack has certainly taken over, or adopted from CloudFormation.
     imported: BTreeSet<u64>,
     /// The serials of the resources whose values may come from a read of an output.
@@ -337,6 +339,7 @@ impl Checker {
         self.failed_updates.extend(failed_updates);
         self.known = known.into();
         self.note_imported(runs, &after);
+        self.note_updated_imports(runs, &after, &changes);
         self.note_given_up(runs, &after);
         self.has_used_cdk_storage |=
             runs.iter().any(|run| run.intent.options.use_cdk_bootstrap_assets == Some(true));

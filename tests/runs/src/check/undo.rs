@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::things::is_about_thing;
-use super::{Checked, Invariant, Scene, ensure};
+use super::view::View;
+use super::{Checked, Checker, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, Resource};
 use crate::aws::faults::Target;
@@ -24,7 +25,39 @@ pub struct FailedUpdate {
     left: Resource,
 }
 
+impl Checker {
+    pub(super) fn note_updated_imports(&mut self, runs: &[Run], after: &View, changes: &[Change]) {
+        for id in runs.iter().flat_map(|run| run.intent.adopted.keys()) {
+            if let Some(resource) = after.resources.get(id) {
+                self.updated_since_import.remove(&resource.serial);
+            }
+        }
+
+        let updates = changes.iter().filter(|change| change.operation == Operation::Update);
+        let serials = updates.filter_map(|change| change.result.ok());
+        self.updated_since_import.extend(serials.filter(|serial| self.adopted.contains(serial)));
+    }
+}
+
 impl Scene<'_> {
+    /// Whether a resource has lost nothing but the texts with which it was imported, and the run says that its stack is not as before.
+    /// Those texts may be secrets, so cdkd has not stored them.
+    pub(super) fn lacks_only_imported_texts(&self, run: &Run, is: &Resource, was: &Resource) -> bool {
+        let checker = self.checker;
+        let is_first_update =
+            checker.adopted.contains(&was.serial) && !checker.updated_since_import.contains(&was.serial);
+        let is_admitted =
+            STACKS.iter().any(|stack| checker.owns(*stack, was.serial) && run.outcome(*stack) == "failed");
+
+        let mut restored = is.clone();
+        for (name, value) in was.properties.as_object().into_iter().flatten() {
+            if value.is_string() {
+                restored.properties[name] = value.clone();
+            }
+        }
+        is_first_update && is_admitted && looks_like(&restored, was)
+    }
+
     pub(super) fn failed_updates(&self) -> Vec<FailedUpdate> {
         let has_failed = |change: &&Change| {
             change.operation == Operation::Update
@@ -80,7 +113,8 @@ impl Scene<'_> {
 
             let cannot_be_restored = is_disturbed
                 && setbacks.iter().any(|setback| !setback.is_delete && setback.request.contains(id));
-            let is_as_before = is.is_some_and(|is| self.is_as_before(is, was));
+            let is_as_before = is
+                .is_some_and(|is| self.is_as_before(is, was) || self.lacks_only_imported_texts(run, is, was));
             ensure(is_as_before || cannot_be_restored, law("an old resource is not as before"), detail)?;
         }
         Ok(())
