@@ -370,18 +370,31 @@ impl Apps {
         for edit in edits {
             self.edit_once(edit);
         }
-        for (name, stack) in self.stacks.iter().filter(|(name, _)| self.abroad != Some(**name)) {
-            for export in stack.exports.keys() {
-                let last = self.exporters.entry(export.clone()).or_insert(*name);
-                *last = (*last).max(*name);
-            }
-        }
+        self.note_exporters();
+
         for (app, earlier) in self.earlier.iter_mut().enumerate() {
             let of = |all: &BTreeMap<StackName, Stack>| -> BTreeMap<_, _> {
                 all.clone().into_iter().filter(|(name, _)| app_of(*name) == app).collect()
             };
             if of(&before) != of(&self.stacks) {
                 *earlier = of(&before);
+            }
+        }
+    }
+
+    /// Returns the apps as they were when they had these stacks. An export that has moved since is back in its place.
+    #[must_use]
+    pub fn with_stacks(&self, stacks: BTreeMap<StackName, Stack>) -> Self {
+        let mut apps = Self { stacks, exporters: BTreeMap::new(), ..self.clone() };
+        apps.note_exporters();
+        apps
+    }
+
+    fn note_exporters(&mut self) {
+        for (name, stack) in self.stacks.iter().filter(|(name, _)| self.abroad != Some(**name)) {
+            for export in stack.exports.keys() {
+                let last = self.exporters.entry(export.clone()).or_insert(*name);
+                *last = (*last).max(*name);
             }
         }
     }

@@ -53,9 +53,7 @@ impl Player<'_> {
         }
         let wanted = self.apps.clone();
 
-        let mut old = wanted.clone();
-        old.stacks = stacks;
-        let mut candidates = vec![wanted.clone(), old];
+        let mut candidates = vec![wanted.clone(), wanted.with_stacks(stacks)];
         if self.checker.things.is_empty() {
             // Either may be the first that the team tries.
             candidates.rotate_left(fastrand::usize(..2));
