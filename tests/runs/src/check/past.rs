@@ -159,7 +159,7 @@ impl Past {
             past: self,
             targets: number - 1..number,
             undone: vec![run],
-            is_certain: !run.changed.is_empty(),
+            is_certain: !run.changed.is_disjoint(&run.members),
         }
     }
 
