@@ -1,0 +1,38 @@
+//! Confirms that an app may get an empty queue in the place of one that another stack keeps.
+
+use super::PlannedStacks;
+use crate::app::{Kind, STACKS};
+use crate::aws::cloud::{QUEUE, named_by};
+
+impl PlannedStacks<'_> {
+    /// Whether a resource of the run has used a queue of a stack outside of it, and none is going to.
+    pub(super) fn gives_up_queue_of_other_stack(&self) -> bool {
+        let before = self.scene.before;
+
+        let mut used = Vec::new();
+        let mut wanted = Vec::new();
+        for (name, stack) in &self.planned {
+            let live = before.stack(*name).ids.values().filter_map(|id| before.resources.get(id));
+            let users = live.filter(|resource| resource.type_name != QUEUE);
+            used.extend(users.filter_map(|user| named_by(user.value())));
+
+            let users = stack.resources.values().filter(|resource| resource.kind != Kind::Queue);
+            wanted.extend(users.filter_map(|user| named_by(&self.value(*name, &user.value))));
+        }
+
+        used.iter().any(|id| {
+            let is_queue = before.resources.get(id).is_some_and(|resource| resource.type_name == QUEUE);
+            let mut others = STACKS.iter().filter(|name| !self.planned.contains_key(name));
+
+            is_queue && !wanted.contains(id) && others.any(|name| before.stack(*name).lists(id))
+        })
+    }
+
+    /// Whether the run sets out to create a queue. That may be the one which AWS refuses.
+    pub(super) fn creates_queue(&self) -> bool {
+        self.planned.iter().any(|(name, stack)| {
+            let mut queues = stack.resources.iter().filter(|(_, resource)| resource.kind == Kind::Queue);
+            stack.is_broken || queues.any(|(slot, _)| self.staying(*name, *slot).is_none())
+        })
+    }
+}
