@@ -53,7 +53,7 @@ impl CommitSearch<'_> {
 
         let Some(oldest) = runs.last() else {
             let message =
-                format!("no stack has a run `{commit}` in its history, nor a change by that commit");
+                format!("the history has no run `{commit}` to go back to, nor a change by that commit");
             return Err(refusal(message)
                 .hint("`cdkdctl history` lists the runs that have changed a stack, with their commits")
                 .into());

@@ -43,13 +43,15 @@ impl Log {
         };
         let mut alike = self.runs.iter().filter(fits);
         let why = match alike.next() {
-            None => format!("no stack has a run `{name}` in its history"),
+            None => format!("the history has no run `{name}` to go back to"),
             Some(newest) if alike.all(|run| run.name == newest.name) => {
                 return Ok((newest, newest.point(is_before)));
             }
             Some(_) => format!("the names of several runs begin with `{name}`"),
         };
-        Err(refusal(why).hint("`cdkdctl history` lists the runs that have changed a stack"))
+        Err(refusal(why).hint(
+            "`cdkdctl history` lists the runs that have changed a stack; one that has only updated consumers does not count",
+        ))
     }
 
     /// Returns the stacks that a run has changed, or was about to. Those that are gone, or were never created, have no entry of it.

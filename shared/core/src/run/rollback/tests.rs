@@ -536,3 +536,14 @@ fn entries_of_20285cab_do_not_name_what_a_replacement_has_retained() {
     let given = [(key("A"), [("X".into(), queue("first").physical_id().into())].into())].into();
     assert!(restoration(&stacks, &given).unwrap().retained["X"].is_imported());
 }
+
+#[test]
+fn a_run_that_has_only_updated_a_consumer_is_refused_with_that_reason() {
+    let mut account = Account::default().deploy(1, None, &["+A", "+B"]);
+    account.places.push(entry_key(2, RunKind::Follow, revision()).place(&key("B"), "cdkd"));
+
+    let error = account.log().find("run-of-2-o-clock~1").unwrap_err();
+
+    assert_eq!(error.code(), Code::CannotRollBack);
+    assert!(format!("{error:?}").contains("has only updated consumers"), "{error:?}");
+}
