@@ -156,9 +156,9 @@ pub struct Checker {
     failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
-    /// Those of them that have been updated since they were last taken over.
+    /// Those in `adopted` that have been updated since they were last taken over.
     updated_since_import: BTreeSet<u64>,
-    /// Those of them that a stack has certainly taken over, or adopted from CloudFormation.
+    /// Those in `adopted` that a stack has certainly taken over, or adopted from CloudFormation.
     imported: BTreeSet<u64>,
     /// The serials of the resources whose values may come from a read of an output.
     readers: BTreeSet<u64>,

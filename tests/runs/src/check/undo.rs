@@ -40,8 +40,8 @@ impl Checker {
 }
 
 impl Scene<'_> {
-    /// Whether a resource has lost nothing but the texts with which it was imported, and the run says that its stack is not as before.
-    /// Those texts may be secrets, so cdkd has not stored them.
+    /// Whether an imported resource differs only in properties with text values, and the run says that its stack is not as before.
+    /// The values from before the import may be secrets, so cdkd has not stored them.
     pub(super) fn lacks_only_imported_texts(&self, run: &Run, is: &Resource, was: &Resource) -> bool {
         let checker = self.checker;
         let is_first_update =

@@ -28,7 +28,7 @@ impl PlannedStacks<'_> {
         })
     }
 
-    /// Whether the run sets out to create a queue. That may be the one which AWS refuses.
+    /// Whether the run sets out to create a queue. A broken stack always has one, which AWS refuses.
     pub(super) fn creates_queue(&self) -> bool {
         self.planned.iter().any(|(name, stack)| {
             let mut queues = stack.resources.iter().filter(|(_, resource)| resource.kind == Kind::Queue);
