@@ -1,6 +1,7 @@
 //! Searches what an installation stores for a text. The text is never sent to AWS, so it may be a secret.
 
 use aws_sdk_s3::error::SdkError;
+use cdkd_core::secrets::search::SecretSearch;
 use serde_json::{Value, json};
 
 use crate::{Client, Error, Machine, Result};
@@ -13,22 +14,20 @@ const EXECUTIONS: i32 = 100;
 
 struct Search<'s> {
     client: &'s Client,
-    /// The text as it is, and as JSON escapes it once and twice. A stored document may have another one inside a string.
-    forms: [String; 3],
+    secret: SecretSearch,
     /// What was written before this time, in seconds since 1970, is left out.
     since: i64,
     places: Vec<String>,
 }
 
 impl Client {
-    /// Names the places that have a text, among all that was written since a time in seconds since 1970: the versions of the objects
+    /// Names the places that have a text, also escaped or encoded, among all that was written since a time in seconds since 1970: the versions of the objects
     /// in the state bucket and the runs bucket, the histories of executions, and the logs.
     ///
     /// # Errors
     /// Fails if one of them cannot be read.
     pub async fn places_with(&self, text: &str, since: i64) -> Result<Vec<String>> {
-        let forms = [text.to_owned(), escaped(text), escaped(&escaped(text))];
-        let mut search = Search { client: self, forms, since, places: Vec::new() };
+        let mut search = Search { client: self, secret: SecretSearch::new(text), since, places: Vec::new() };
         let state = self.state_storage().await?;
         search.bucket(&state.s3, &state.bucket, &state.prefix).await?;
         search.bucket(&self.s3, &self.bucket("runs"), "").await?;
@@ -72,7 +71,7 @@ impl Search<'_> {
                 let body = body.map_err(|error| {
                     Error::of(cdkd_core::Code::ServiceUnavailable, format!("could not {doing}: {error}"))
                 })?;
-                if self.is_in(&String::from_utf8_lossy(&body.into_bytes())) {
+                if self.secret.is_in(body.into_bytes()) {
                     self.places.push(format!("s3://{bucket}/{key}"));
                 }
             }
@@ -104,12 +103,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn is_in(&self, content: &str) -> bool {
-        self.forms.iter().any(|form| content.contains(form))
-    }
-
     fn note(&mut self, pages: &[Value], place: String) {
-        if pages.iter().any(|page| self.is_in(&page.to_string())) {
+        if pages.iter().any(|page| self.secret.is_in(page.to_string())) {
             self.places.push(place);
         }
     }
@@ -132,9 +127,4 @@ impl Search<'_> {
 
 fn is_missing<E>(error: &SdkError<E>) -> bool {
     error.raw_response().is_some_and(|response| response.status().as_u16() == 404)
-}
-
-fn escaped(text: &str) -> String {
-    let quoted = Value::from(text).to_string();
-    quoted.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or_default().to_owned()
 }

@@ -36,3 +36,8 @@ pub use world::{
 pub fn explores() -> bool {
     std::env::var_os("CDKD_EXPLORE").is_some()
 }
+
+/// Whether a secret is in a text or a file, also escaped or encoded.
+pub fn has_secret(content: impl AsRef<[u8]>, secret: &str) -> bool {
+    cdkd_core::secrets::search::SecretSearch::new(secret).is_in(content)
+}

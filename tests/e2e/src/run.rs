@@ -1,5 +1,6 @@
 //! An execution that has ended.
 
+use cdkd_core::secrets::search::SecretSearch;
 use cdkd_test_support::Outcome;
 use serde_json::Value;
 
@@ -72,14 +73,15 @@ impl Run {
         assert!(self.largest_payload() <= LIMIT, "an event carries {} bytes", self.largest_payload());
     }
 
-    /// Whether the history, the output or the cause of the execution contains a text.
+    /// Whether the history, the output or the cause of the execution contains a text, also escaped or encoded.
     pub fn says(&self, text: &str) -> bool {
+        let search = SecretSearch::new(text);
         let mut said = false;
         for event in &self.history {
-            texts(event, &mut |string| said |= string.contains(text));
+            texts(event, &mut |string| said |= search.is_in(string));
         }
         let outcome = format!("{:?} {:?}", self.outcome.output, self.outcome.cause);
-        said || outcome.contains(text)
+        said || search.is_in(outcome)
     }
 }
 

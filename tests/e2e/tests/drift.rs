@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Run, Stack, World, consumer, explores, producer, webapp, world};
+use cdkd_e2e::{App, Run, Stack, World, consumer, explores, has_secret, producer, webapp, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use http::Method;
@@ -211,7 +211,7 @@ fn ten_changes_by_hand_are_found_among_all_resources_and_no_other() {
     let run = check(&world, &input);
     let found: Vec<String> = changes(&world, &run).iter().map(|line| line.replace(&role, "Role0")).collect();
     assert_eq!(found, BY_HAND, "{}", text(&world, &run));
-    assert!(!text(&world, &run).contains("hunter2"), "a typed value may be a secret");
+    assert!(!has_secret(text(&world, &run), "hunter2"), "a typed value may be a secret");
     check(&world, &json!({ "stacks": ["DriftTen1"], "fail": true })).refused("DriftFound");
     let misspelt = check(&world, &json!({ "stacks": ["DriftTon1"] })).refused("StackNotFound");
     assert!(misspelt["hint"].as_str().unwrap().contains("DriftTen1"), "{misspelt}");

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use cdkd_e2e::World;
+use cdkd_e2e::{World, has_secret};
 use cdkd_test_support::{ACCOUNT, Json, Options, workspace};
 use serde_json::{Value, json};
 
@@ -47,7 +47,7 @@ impl<'w> Project<'w> {
     fn run(&self, line: &str) -> (Option<i32>, String, String) {
         let output = self.command(line).output().unwrap();
         let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        assert!(!error.contains(SECRET), "{error}");
+        assert!(!has_secret(&error, SECRET), "{error}");
         (output.status.code(), out.trim().to_owned(), error)
     }
 
@@ -173,5 +173,5 @@ fn images_and_tasks_run_in_containers_and_leave_none() {
     assert_eq!(endless.wait().unwrap().code(), Some(130));
     let left = Command::new(&docker).args(["ps", "--all", "--quiet"]).output().unwrap();
     assert!(left.status.success() && left.stdout.is_empty(), "{left:?}");
-    assert!(!fs::read_to_string(project.folder.join("arguments")).unwrap().contains(SECRET));
+    assert!(!has_secret(fs::read(project.folder.join("arguments")).unwrap(), SECRET));
 }

@@ -4,7 +4,7 @@
 
 mod in_memory;
 
-use cdkd_e2e::{App, PATIENCE, Stack, World, refused_before_any_write, refused_with_hint, world};
+use cdkd_e2e::{App, PATIENCE, Stack, World, has_secret, refused_before_any_write, refused_with_hint, world};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, Archive, FUNCTIONS, REGION};
 use serde_json::{Value, json};
@@ -119,7 +119,7 @@ fn s17_s21_a_secret_in_plain_text_is_refused_and_rests_nowhere() {
         "PlaintextSecretError",
         &["Password", "rotate"],
     );
-    assert!(!cause.to_string().contains(secret));
+    assert!(!has_secret(cause.to_string(), secret));
     assert_eq!(world.find(secret), [""; 0]);
     // Requirement S21: a run that only publishes assets needs no parameters, and refuses this one all the same.
     let input = json!({
@@ -130,7 +130,7 @@ fn s17_s21_a_secret_in_plain_text_is_refused_and_rests_nowhere() {
     assert_eq!(world.find(secret), [""; 0]);
     for function in FUNCTIONS {
         let lines = world.aws.api().log_lines(&format!("/aws/lambda/cdkd-{function}")).unwrap();
-        assert!(!lines.iter().any(|line| line.contains(secret)), "S11: in the log of {function}");
+        assert!(!lines.iter().any(|line| has_secret(line, secret)), "S11: in the log of {function}");
     }
 }
 

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use cdkd_e2e::{Gate, Stack, World, world, world_with_time_limit};
+use cdkd_e2e::{Gate, Stack, World, has_secret, world, world_with_time_limit};
 use cdkd_fault_proxy::{FaultRule, LogEntry, When};
 use cdkd_test_support::{Api, Json, Options};
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     let gate = world.aws.api().cdkdctl().unwrap().args(["scrub", "--dry-run", "--fail"]).output().unwrap();
     let report = String::from_utf8(gate.stdout).unwrap();
     assert!(!gate.status.success() && report.starts_with("50 secrets were found in plain text"), "{report}");
-    assert!(report.contains("Leaky0") && !report.contains(&plaintexts[COUNT - 1]), "{report}");
+    assert!(report.contains("Leaky0") && !has_secret(&report, &plaintexts[COUNT - 1]), "{report}");
 
     let run = scrub(&world, &json!({}));
     assert_eq!(run.word(), "cleaned", "{}", run.outcome);

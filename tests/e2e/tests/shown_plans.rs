@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use cdkd_e2e::{App, QUEUE, Stack, World, import, producer, read, setting, world};
+use cdkd_e2e::{App, QUEUE, Stack, World, has_secret, import, producer, read, setting, world};
 use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};
 
@@ -35,9 +35,9 @@ fn the_earlier_value_of_a_secret_is_in_no_form_of_the_plan() {
     let page = world.aws.folder().join("once-plain.html");
     for form in ["--verbose", "--markdown", "--json"] {
         let shown = run(api, &["plan", text(&changed), form, "--html", text(&page)]).shows("***");
-        assert!(!shown.contains(PASSWORD), "{form}: {shown}");
+        assert!(!has_secret(&shown, PASSWORD), "{form}: {shown}");
     }
-    assert!(!fs::read_to_string(page).unwrap().contains(PASSWORD));
+    assert!(!has_secret(fs::read(page).unwrap(), PASSWORD));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::process::{Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
+use cdkd_e2e::has_secret;
 use cdkd_test_support::{ACCOUNT, Archive, Json, LocalAws, Options, REGION};
 use serde_json::json;
 
@@ -115,7 +116,7 @@ fn a_leak_is_found_in_each_kind_of_place(aws: &LocalAws) {
     {
         assert!(report.contains(place), "{place}: {report}");
     }
-    assert!(!report.contains(&secret), "{report}");
+    assert!(!has_secret(&report, &secret), "{report}");
 }
 
 #[test]

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use crate::{ACCOUNT, Api, Json, REGION, Result};
 
 pub const NAME: &str = "settings";
-pub const PASSWORD: &str = "Zq7-the-real-password-4Xv";
+/// It has characters that JSON, URLs and HTML escape, as most generated passwords do.
+pub const PASSWORD: &str = r#"Zq7"the\real<pass&word%/4Xv"#;
 
 /// The settings that have their values from the app.
 pub struct Settings {

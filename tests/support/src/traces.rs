@@ -1,5 +1,6 @@
 //! What cdkd has called, and what it has stored.
 
+use cdkd_core::secrets::search::SecretSearch;
 use cdkd_fault_proxy::LogEntry;
 
 use crate::{LocalAws, Result};
@@ -38,8 +39,9 @@ impl LocalAws {
             .collect()
     }
 
-    /// Returns the objects in the buckets of cdkd that contain a text, also in old versions.
+    /// Returns the objects in the buckets of cdkd that contain a text, also escaped, encoded or in old versions.
     pub fn objects_with(&self, text: &str) -> Result<Vec<String>> {
+        let search = SecretSearch::new(text);
         let mut found = Vec::new();
         for bucket in [self.state_bucket(), self.runs_bucket()] {
             for version in self.api().list_versions(bucket, "")? {
@@ -48,7 +50,7 @@ impl LocalAws {
                 }
 
                 let body = self.api().get_object_version(bucket, &version.key, &version.version)?;
-                if memchr::memmem::find(&body.unwrap_or_default(), text.as_bytes()).is_some() {
+                if search.is_in(body.unwrap_or_default()) {
                     found.push(format!("{bucket}/{}", version.key));
                 }
             }

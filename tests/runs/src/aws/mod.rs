@@ -25,6 +25,8 @@ use std::rc::Rc;
 
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::table::Storage;
+use cdkd_core::secrets::search::SecretSearch;
+use serde_json::Value;
 
 use crate::app::StackName;
 use crate::runtime;
@@ -41,10 +43,10 @@ pub const CDK_BUCKET: &str = "cdk-hnb659fds-assets-123456789012-us-east-1";
 /// The only alarm.
 pub const ALARM: &str = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:errors";
 
-/// The secret that apps refer to, with its value.
-pub const SECRET: (&str, &str) = ("password", "Zq7-correct-horse-battery-staple");
+/// The secret that apps refer to, with its value. Both values have characters that JSON and URLs escape.
+pub const SECRET: (&str, &str) = ("password", r#"Zq7"correct\horse%battery&staple"#);
 /// The secret that the cdkd command line tool writes into its records, with its value.
-pub const LEAKED: (&str, &str) = ("leaked", "Vx4-written-down-by-another-tool");
+pub const LEAKED: (&str, &str) = ("leaked", r#"Vx4"written\down%by&another-tool"#);
 
 pub fn reference_to(secret: (&str, &str)) -> String {
     let (name, _) = secret;
@@ -58,6 +60,18 @@ pub fn revealed(text: &str) -> String {
         .fold(text.replace(&settings::references(), &settings::values()), |text, secret| {
             text.replace(&reference_to(*secret), secret.1)
         })
+}
+
+/// Replaces the references in all strings of a document.
+pub fn revealed_in(document: &Value) -> Value {
+    match document {
+        Value::String(text) => revealed(text).into(),
+        Value::Array(items) => items.iter().map(revealed_in).collect(),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, field)| (name.clone(), revealed_in(field))).collect()
+        }
+        other => other.clone(),
+    }
 }
 
 pub fn region_of(stack: StackName) -> &'static str {
@@ -143,7 +157,7 @@ impl Account {
 
     /// Notes it if something that stays at a place has one of these secrets.
     pub fn look_for(&self, secrets: &[(&str, &str)], content: &[u8], place: impl FnOnce() -> String) {
-        if secrets.iter().any(|(_, value)| memchr::memmem::find(content, value.as_bytes()).is_some()) {
+        if secrets.iter().any(|(_, value)| SecretSearch::new(value).is_in(content)) {
             self.leaks.borrow_mut().push(place());
         }
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::cloud::{Actor, LAYER, PARAMETER, QUEUE, text};
-use super::{ACCOUNT, LEAKED, REGION, SECRET, account, revealed};
+use super::{ACCOUNT, LEAKED, REGION, SECRET, account, revealed_in};
 use crate::runtime;
 
 pub const NESTED: &str = "AWS::CloudFormation::Stack";
@@ -280,7 +280,7 @@ impl Stacks {
         if ![QUEUE, PARAMETER, LAYER].contains(&type_name.as_str()) {
             return Ok(format!("{root}-{logical_id}"));
         }
-        let mut live: Value = serde_json::from_str(&revealed(&properties.to_string())).unwrap_or_default();
+        let mut live = revealed_in(properties);
         if type_name != LAYER && !stack.tags.is_empty() {
             let list = stack.tags.iter().map(|(key, value)| json!({ "Key": key, "Value": value }));
             live["Tags"] = if type_name == QUEUE { list.collect() } else { json!(stack.tags) };
