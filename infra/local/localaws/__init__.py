@@ -12,11 +12,11 @@ def install() -> None:
     from . import (admin, alarms, api_stages, backfills, bucket_lifecycle, bucket_policies, cloudcontrol,
                    cloudformation, code_updates, codebuild, custom_resources, definitions, durations, ec2, ecr,
                    event_source_mappings, events, exports, expressions, failing_patches, function_logs, functions,
-                   guardrails, handler_roles, iam, id_formats, imported_resources, inactive_functions, invented_types,
-                   kms, lambda_permissions, lambda_versions, lingering, macros, property_values, provisioners, quotas,
-                   rds, recent, record_sets, rest_apis, rollback_triggers, rotation, runtimes, s3, security_group_rules,
-                   signatures, sns, speed, sqs, ssm, stack_outputs, stack_parameters, stack_policy, stepfunctions, sts,
-                   update_refusals, validation, waits)
+                   generated_secrets, guardrails, handler_roles, iam, id_formats, imported_resources,
+                   inactive_functions, invented_types, kms, lambda_permissions, lambda_versions, lingering, macros,
+                   property_values, provisioners, quotas, rds, recent, record_sets, rest_apis, rollback_triggers,
+                   rotation, runtimes, s3, security_group_rules, signatures, sns, speed, sqs, ssm, stack_outputs,
+                   stack_parameters, stack_policy, stepfunctions, sts, update_refusals, validation, waits)
 
     speed.install()
     provisioners.install()
@@ -27,6 +27,7 @@ def install() -> None:
     lambda_versions.install()
     rest_apis.install()
     rds.install()
+    generated_secrets.install()
     rotation.install()
     s3.install()
     iam.install()

@@ -336,6 +336,23 @@ class Models(Case):
         self.update("AWS::IAM::Role", role, {"op": "add", "path": "/Policies", "value": [own]})
         self.assertEqual(iam.list_role_policies(RoleName=role)["PolicyNames"], ["own"])
 
+    def test_a_generated_secret_obeys_its_options(self) -> None:
+        def generated(**options: Any) -> str:
+            identifier = self.made("AWS::SecretsManager::Secret", {"GenerateSecretString": options})
+            return str(server.client("secretsmanager").get_secret_value(SecretId=identifier)["SecretString"])
+
+        self.assertEqual(len(generated()), 32)
+        self.assertRegex(generated(PasswordLength=500, ExcludePunctuation=True), r"^[A-Za-z0-9]{500}$")
+        digits = {"ExcludeLowercase": True, "ExcludeUppercase": True, "ExcludePunctuation": True}
+        self.assertEqual(set(generated(PasswordLength=500, ExcludeCharacters="23456789", IncludeSpace=True, **digits)),
+                         set("01 "))
+        self.assertRegex(generated(PasswordLength=500, ExcludeNumbers=True), r"^\D+$")
+
+        fields = json.loads(generated(SecretStringTemplate='{"user": "app"}', GenerateStringKey="word"))
+        self.assertEqual((fields["user"], len(fields["word"])), ("app", 32))
+        too_short = {"GenerateSecretString": {"PasswordLength": 2}}
+        self.refused(self.create("AWS::SecretsManager::Secret", too_short), "InvalidRequest", "too short")
+
     def test_an_update_with_a_hidden_value_counts_as_a_change_of_it(self) -> None:
         secret, generate = "AWS::SecretsManager::Secret", {"PasswordLength": 20}
         identifier = self.made(secret, {"Name": "generated", "GenerateSecretString": generate})
