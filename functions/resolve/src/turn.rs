@@ -134,6 +134,7 @@ pub(crate) async fn plan(
 ) -> Result<Deployment> {
     let mut stack = Box::pin(read::stack(invocation, run, stack, config, Lookups::default())).await?;
     stack.recreate.clone_from(&prepared.recreate);
+    stack.allowed_leftovers.clone_from(&prepared.allowed_leftovers);
     stack.retire.clone_from(&prepared.retire);
     if prepared.early.is_some() {
         stack.plan_as_new();

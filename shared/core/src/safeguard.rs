@@ -37,6 +37,8 @@ pub enum Safeguard {
     FreshNames,
     /// A template that is deployed again gets its replaced resource back.
     Revive,
+    /// A refused delete is repeated only with a consent, unless that can lose nothing.
+    SpareLeftovers,
 
     /// An export that passes an import on comes from the resources of that import.
     TraceImports,
@@ -81,7 +83,7 @@ pub enum Safeguard {
 }
 
 impl Safeguard {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::ProveOwnership,
         Self::CheckBeforeCreate,
         Self::KeepSharedResources,
@@ -95,6 +97,7 @@ impl Safeguard {
         Self::RetainOnRollback,
         Self::FreshNames,
         Self::Revive,
+        Self::SpareLeftovers,
         Self::TraceImports,
         Self::ProtectEarlierValues,
         Self::ForgetEarlierValues,

@@ -180,7 +180,7 @@ impl Details {
         if let Some(ids) = self.pending_deletes(stack) {
             let ids: Vec<String> = ids.iter().cloned().collect();
             remarks.push(format!(
-                "a later deploy of {key} has yet to delete old resources: {}",
+                "{key} has old resources that are not deleted yet: {}",
                 abridged(&ids, NAMED, ", ")
             ));
         }

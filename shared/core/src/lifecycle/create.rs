@@ -63,16 +63,20 @@ impl Deploy<'_> {
 
         // An earlier resource that still waits for its delete is used again, if it fits.
         let is_unfit = |state: &ResourceState| {
-            step.is_forced()
-                || self.is_outdated(target, state)
-                || is_displaced(state)
-                || self.plan.spared_leftovers.has(target.address, state)
+            let is_unknown_to_plan = self.plan.spared_leftovers.has(target.address, state)
+                && self.plan.delete_of(target.address, state).is_none();
+            step.is_forced() || self.is_outdated(target, state) || is_displaced(state) || is_unknown_to_plan
         };
         if let Some(earlier) = engine.revivable(target, &is_unfit).await? {
             return engine.take_back(target, earlier, old).await;
         }
 
-        let (state, name) = self.new_resource(step, target, old)?;
+        if target.by_type.takes_all_properties() {
+            finish!(Box::pin(engine.discard_remnants(target.address)).await?);
+        }
+
+        let (mut state, name) = self.new_resource(step, target, old)?;
+        Box::pin(engine.note_served_deployment(&mut state)).await?;
         let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
         let refusal = match engine.create(target, state, name, later).await {
             Ok(end) => return Ok(end),

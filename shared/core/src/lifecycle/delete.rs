@@ -99,6 +99,17 @@ impl Engine<'_> {
         Ok(None)
     }
 
+    /// Deletes what failed creates of a logical id have left, unless that was refused before. After another create, the delete could
+    /// hit what that has made.
+    pub(super) async fn discard_remnants(&self, address: &ResourceAddress) -> Result<End> {
+        for left in self.resources_of(address) {
+            if left.remnant().is_some() && left.state.failed_delete().is_none() {
+                finish!(self.discard(&left).await?.unwrap_or(End::Done));
+            }
+        }
+        Ok(End::Done)
+    }
+
     /// Deletes what a failed create has left. Without proof that this stack has created it, it stays in AWS.
     /// It then stays on record as retained, so that the result names it even if this invocation dies.
     pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {

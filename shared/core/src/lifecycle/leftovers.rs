@@ -3,13 +3,23 @@
 use super::engine::{Engine, RecordedResource, concerned};
 use super::steps::StepEnd;
 use crate::error::{Code, Error, Result};
-use crate::stack_plan::Step;
-use crate::stack_plan::leftovers::release_command;
+use crate::resource_types::is_stateless;
+use crate::stack_plan::leftovers::{needs_consent, release_command, ways_on};
+use crate::stack_plan::{Operation, Plan, Step};
 use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
     /// Carries out a step of the clean-up of a deploy.
-    pub(super) async fn delete_or_postpone(&self, step: &Step) -> Result<StepEnd> {
+    pub(super) async fn delete_or_postpone(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
+        if let Some(left) = self.remnant_refused_in_this_run(step, plan) {
+            let name = format!("the {} `{}` of `{}`", left.state.type_name(), left.state.id(), left.address);
+            self.log.warn(
+                &left.address,
+                format!("{name} could not be deleted; {}", self.hint_of_leftover(&left)),
+            );
+            return Ok(StepEnd::Postponed);
+        }
+
         let error = match self.delete(step).await {
             Err(error) => error,
             end => return end,
@@ -25,6 +35,17 @@ impl Engine<'_> {
         }
         self.log.warn(&left.address, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
         Ok(StepEnd::Postponed)
+    }
+
+    /// Returns what a failed create has left, if its delete was refused only after the plan was made, and must not be repeated.
+    fn remnant_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
+        let left = self.current(&RecordedResource::to_delete(step)?)?;
+        let planned = plan.delete_of(&left.address, &left.state).and_then(|planned| planned.before.as_ref());
+        let is_allowed = planned.is_some_and(needs_consent) || self.is_leaving();
+
+        let is_refused =
+            step.operation == Operation::Delete && left.remnant().is_some() && needs_consent(&left.state);
+        if is_refused && !is_allowed { Some(left) } else { None }
     }
 
     /// Carries out a step of a destroy. What a deploy could not delete either stays in AWS.
@@ -87,12 +108,20 @@ impl Engine<'_> {
             );
         }
 
-        let again = "its delete stays pending: later deploys try again, and only warn";
-
         // A release needs a revision.
-        if self.record().deploy().is_none_or(|deploy| deploy.revision.is_none()) {
-            return again.to_owned();
-        }
-        format!("{again}; to leave it in AWS, run `{}`", release_command(self.key(), &left.state))
+        let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
+        let key = self.key();
+        let what_follows = match (is_stateless(left.state.type_name()), can_release) {
+            (true, true) => format!(
+                "later deploys try again, and only warn; to leave it in AWS, run `{}`",
+                release_command(key, &left.state)
+            ),
+            (true, false) => "later deploys try again, and only warn".to_owned(),
+            (false, true) => {
+                format!("later deploys leave it alone; {}", ways_on(key, &left.address, &left.state))
+            }
+            (false, false) => "later deploys leave it alone".to_owned(),
+        };
+        format!("its delete stays pending: {what_follows}")
     }
 }

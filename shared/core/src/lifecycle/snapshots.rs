@@ -140,7 +140,7 @@ impl Engine<'_> {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
 
-        let delete = async |step: &Step| self.delete_or_postpone(step).await;
+        let delete = async |step: &Step| self.delete_or_postpone(step, plan).await;
         let worked = self.delete_all(steps, &delete).await;
 
         // If a delete fails, the others have still been made. So the settings that they shared with other resources are written anyway.

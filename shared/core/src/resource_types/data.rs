@@ -1,4 +1,8 @@
-//! The types whose resources hold something that no deploy can bring back.
+//! The types whose resources hold something that no deploy can bring back, and those that are known to hold nothing.
+
+use serde_json::Value;
+
+use crate::json;
 
 /// The first part has the types that `@aws-cdk/aws-service-spec` calls stateful, without nested stacks, whose resources count
 /// one by one. The second part has further stores.
@@ -56,6 +60,76 @@ const WITH_DATA: &[&str] = &[
     "AWS::Timestream::Table",
 ];
 
+/// The services whose types have only the content that a template gives them, apart from [`WITH_DATA`] and [`WITH_CONTENT`].
+const STATELESS_SERVICES: &[&str] = &[
+    "ApiGateway",
+    "ApiGatewayV2",
+    "ApplicationAutoScaling",
+    "AutoScaling",
+    "CertificateManager",
+    "CloudFront",
+    "CloudWatch",
+    "CodeBuild",
+    "CodeDeploy",
+    "EC2",
+    "ECS",
+    "ElasticLoadBalancingV2",
+    "Events",
+    "IAM",
+    "KMS",
+    "Lambda",
+    "Logs",
+    "Route53",
+    "S3",
+    "SNS",
+    "SQS",
+    "SSM",
+    "Scheduler",
+    "StepFunctions",
+    "WAFv2",
+];
+
+/// The types of those services with something that a new resource would lack, such as an address or a disk.
+const WITH_CONTENT: &[&str] = &[
+    "AWS::CloudFront::KeyValueStore",
+    "AWS::EC2::EIP",
+    "AWS::EC2::Instance",
+    "AWS::EC2::KeyPair",
+    "AWS::Events::Archive",
+    "AWS::KMS::ReplicaKey",
+];
+
+/// How the names of the types end that only configure the databases of any service.
+const SETTINGS_OF_DATABASES: &[&str] = &["OptionGroup", "ParameterGroup", "SubnetGroup"];
+
+/// The names under which images have their root volume (Amazon EC2 User Guide, "Device names for volumes on Amazon EC2 instances").
+const ROOT_DEVICES: &[&str] = &["sda1", "xvda"];
+
+/// Whether it is known that the delete of a resource loses nothing. That is never so for a custom resource, whose handler may
+/// delete anything.
+pub(crate) fn is_stateless(type_name: &str) -> bool {
+    let Some((service, name)) = type_name.strip_prefix("AWS::").and_then(|rest| rest.split_once("::")) else {
+        return false;
+    };
+
+    let is_known = STATELESS_SERVICES.contains(&service)
+        || SETTINGS_OF_DATABASES.iter().any(|ending| name.ends_with(ending));
+    is_known && !holds_data(type_name) && !WITH_CONTENT.contains(&type_name)
+}
+
+/// Whether a resource is an instance with an EBS volume beside its root volume, which EC2 deletes together with it.
+pub(crate) fn has_data_volume(type_name: &str, properties: &Value) -> bool {
+    let is_data_volume = |mapping: &Value| {
+        let device = mapping["DeviceName"].as_str().unwrap_or_default().trim_start_matches("/dev/");
+        let outlives_instance =
+            json::scalar(&mapping["Ebs"]["DeleteOnTermination"]).is_some_and(|flag| flag == "false");
+        mapping["Ebs"].is_object() && !outlives_instance && !ROOT_DEVICES.contains(&device)
+    };
+
+    let mut mappings = properties["BlockDeviceMappings"].as_array().into_iter().flatten();
+    type_name == "AWS::EC2::Instance" && mappings.any(is_data_volume)
+}
+
 pub fn holds_data(type_name: &str) -> bool {
     WITH_DATA.contains(&type_name)
 }
@@ -68,6 +142,36 @@ pub(crate) fn holds_data_of_app(type_name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
+    use super::{has_data_volume, is_stateless};
+
+    #[test]
+    fn a_type_is_stateless_only_if_that_is_known() {
+        for type_name in ["AWS::EC2::SecurityGroup", "AWS::IAM::Role", "AWS::RDS::DBSubnetGroup"] {
+            assert!(is_stateless(type_name), "{type_name}");
+        }
+
+        let others = ["AWS::S3::Bucket", "AWS::EC2::EIP", "AWS::Glue::Table", "Acme::EC2::Thing"];
+        for type_name in others.into_iter().chain(["Custom::AWS", "AWS::CloudFormation::CustomResource"]) {
+            assert!(!is_stateless(type_name), "{type_name}");
+        }
+    }
+
+    #[test]
+    fn an_instance_has_data_on_a_further_volume_that_goes_with_it() {
+        for (mapping, has_data) in [
+            (json!({ "DeviceName": "/dev/sdf", "Ebs": { "VolumeSize": 100 } }), true),
+            (json!({ "DeviceName": "xvdb", "Ebs": { "DeleteOnTermination": true } }), true),
+            (json!({ "DeviceName": "/dev/sdf", "Ebs": { "DeleteOnTermination": false } }), false),
+            (json!({ "DeviceName": "/dev/xvda", "Ebs": { "VolumeSize": 100 } }), false),
+            (json!({ "DeviceName": "/dev/sdb", "VirtualName": "ephemeral0" }), false),
+        ] {
+            let instance = json!({ "BlockDeviceMappings": [mapping] });
+            assert_eq!(has_data_volume("AWS::EC2::Instance", &instance), has_data, "{instance}");
+        }
+    }
+
     /// Otherwise the rollback after a failure or an alarm would find its data gone.
     #[test]
     fn no_type_with_data_is_deleted_before_its_replacement() {
@@ -78,8 +182,11 @@ mod tests {
 
     #[test]
     fn all_types_exist() {
-        let unknown: Vec<_> =
-            super::WITH_DATA.iter().filter(|name| !crate::schema::is_listed(name)).collect();
+        let unknown: Vec<_> = super::WITH_DATA
+            .iter()
+            .chain(super::WITH_CONTENT)
+            .filter(|name| !crate::schema::is_listed(name))
+            .collect();
         assert!(unknown.is_empty(), "{unknown:?}");
     }
 }

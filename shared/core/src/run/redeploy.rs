@@ -103,13 +103,25 @@ impl UnplannedStack {
     pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
         let given_up = &self.stack.inputs.config.given_up;
         if !given_up.is_empty() || self.is_revert() {
-            plan.spared_leftovers = SparedLeftovers::all(&plan.deletes, &self.record, given_up);
-        } else if self.only_forgets {
-            plan.spared_leftovers = SparedLeftovers::only_stuck(&plan.deletes);
-        } else if let Some(restoration) = self.restoration().filter(|_| !self.reason().leaves()) {
-            plan.spared_leftovers = SparedLeftovers::of_rollback(&plan.deletes, restoration);
+            return plan.spare(SparedLeftovers::all(&plan.deletes, &self.record, given_up));
         }
-        plan.spared_leftovers.apply(&mut plan.deletes);
+        if self.only_forgets {
+            return plan.spare(SparedLeftovers::only_stuck(&plan.deletes));
+        }
+        // A stack that leaves tries each delete once more, as a destroy does.
+        if self.reason().leaves() {
+            return;
+        }
+
+        let mut spared = match self.restoration() {
+            Some(restoration) => SparedLeftovers::of_rollback(&plan.deletes, restoration),
+            None => SparedLeftovers::default(),
+        };
+        spared.add_those_without_consent(&plan.deletes, &self.allowed_leftovers);
+
+        let warnings = plan.warnings_of_leftovers(&spared);
+        plan.warnings.extend(warnings);
+        plan.spare(spared);
     }
 
     /// Refuses a repeat that would remove what a later deploy has created before it failed, or what an SSM parameter has

@@ -1,13 +1,18 @@
 //! A leftover is a resource that an earlier deploy was to delete, and that is still on record. It must never block its stack.
+//!
+//! CloudFormation never repeats a delete that was refused. A later deploy of cdkd does so only if that can lose nothing.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::companions::works_on;
 use super::restoration::{Restoration, identity_of};
-use super::{Operation, Step};
+use super::{Operation, Plan, Step};
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
+use crate::resource_types::is_stateless;
+use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::{Record, ResourceState};
 use crate::template::DeletionPolicy;
@@ -51,7 +56,7 @@ impl SparedLeftovers {
 
     /// Spares the leftovers that are older than what a rollback undoes, and the deletes that wait for them.
     pub fn of_rollback(deletes: &[Step], restoration: &Restoration) -> Self {
-        let older = with_waiting(deletes, |state| restoration.is_older_leftover(state));
+        let older = with_waiting(deletes, |_, state| restoration.is_older_leftover(state));
         let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
         Self { postponed: steps.map(key_of).collect(), ..Self::default() }
     }
@@ -60,17 +65,119 @@ impl SparedLeftovers {
         [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(address, state)))
     }
 
+    /// Also spares the deletes that [need a consent](needs_consent) and are not among the `allowed` ones, and those that wait for them.
+    pub fn add_those_without_consent(&mut self, deletes: &[Step], allowed: &[ResourceAddress]) {
+        // What is decided about a resource also holds for the companion that empties it.
+        let empties_one_of = |state: &ResourceState, is_target: &dyn Fn(&Step) -> bool| {
+            let mut targets =
+                deletes.iter().filter(|step| is_target(step)).filter_map(|step| step.before.as_ref());
+            targets.any(|target| works_on(state, target))
+        };
+        let is_allowed = |step: &Step| allowed.contains(&step.address);
+
+        let spared = with_waiting(deletes, |step, state| {
+            let lacks_consent = || !is_allowed(step) && !empties_one_of(state, &is_allowed);
+            step.operation == Operation::Delete && needs_consent(state) && lacks_consent()
+        });
+        if spared.is_empty() {
+            return;
+        }
+
+        let is_spared = |step: &Step| spared.contains(&step.id);
+        let spared =
+            with_waiting(deletes, |step, state| is_spared(step) || empties_one_of(state, &is_spared));
+        let steps =
+            deletes.iter().filter(|step| step.operation == Operation::Delete && spared.contains(&step.id));
+        self.postponed.extend(steps.map(key_of));
+    }
+
+    /// Takes the postponed deletes out of the steps of a clean-up, and lets the steps retain what is given up.
     pub fn apply(&self, deletes: &mut Vec<Step>) {
         if *self == Self::default() {
             return;
         }
 
-        deletes.retain(|step| !self.postponed.contains(&key_of(step)));
-        for step in deletes.iter_mut().filter(|step| self.given_up.contains(&key_of(step))) {
-            step.operation = Operation::Retain;
-            step.policy = Some(DeletionPolicy::Retain);
+        let postponed: Vec<ResourceAddress> = deletes
+            .extract_if(.., |step| self.postponed.contains(&key_of(step)))
+            .map(|step| step.id)
+            .collect();
+        for step in deletes {
+            step.needs.retain(|need| !postponed.contains(need));
+
+            if self.given_up.contains(&key_of(step)) {
+                step.operation = Operation::Retain;
+                step.policy = Some(DeletionPolicy::Retain);
+            }
         }
     }
+}
+
+impl Plan {
+    /// Takes the deletes of some leftovers out of the plan.
+    pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
+        let is_postponed = |step: &&Step| spared.postponed.contains(&key_of(step));
+
+        // A step may take such a resource into use again, and an undo has to know that the run has not created it.
+        let mut revivable = Vec::new();
+        for step in self.deletes.iter().filter(is_postponed).filter(|step| self.may_revive(step)) {
+            revivable.push(Step { operation: Operation::Note, needs: Vec::new(), ..step.clone() });
+        }
+
+        spared.apply(&mut self.deletes);
+        self.deletes.extend(revivable);
+        self.spared_leftovers = spared;
+    }
+
+    /// Whether a delete is that of an earlier resource of a logical id which may get another one in this plan.
+    fn may_revive(&self, delete: &Step) -> bool {
+        let gets_other_resource = |step: &Step| {
+            step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
+        };
+        let mut steps = self.applies.iter().filter(|step| step.id == delete.address);
+
+        delete.id != delete.address && delete.provisioner.can_import() && steps.any(gets_other_resource)
+    }
+
+    /// Returns the step that the plan has for an earlier resource.
+    pub(crate) fn delete_of(&self, address: &ResourceAddress, state: &ResourceState) -> Option<&Step> {
+        let is_of_resource =
+            |step: &&Step| step.before.as_ref().is_some_and(|before| before.is_same_resource(state));
+        self.deletes.iter().filter(|step| step.address == address).find(is_of_resource)
+    }
+
+    /// Returns a warning for each leftover that stays because its delete lacks a consent.
+    pub(crate) fn warnings_of_leftovers(&self, spared: &SparedLeftovers) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for step in self.deletes.iter().filter(|step| spared.postponed.contains(&key_of(step))) {
+            let Some(state) = &step.before else { continue };
+            let left = format!("the {} `{}` of `{}`", state.type_name(), state.id(), step.address);
+
+            if needs_consent(state) {
+                let ways = ways_on(&self.key, &step.address, state);
+                warnings.push(format!(
+                    "{left} could not be deleted earlier, and its delete stays pending: {ways}"
+                ));
+            } else {
+                warnings.push(format!("{left} may be in use by a leftover, so its delete stays pending too"));
+            }
+        }
+        warnings
+    }
+}
+
+/// Whether the delete of a resource was refused, and another try could lose something. The app may still use a bucket by its name,
+/// and a handler may delete what it has created since under the same name.
+pub fn needs_consent(state: &ResourceState) -> bool {
+    state.failed_delete().is_some() && !is_stateless(state.type_name()) && Safeguard::SpareLeftovers.is_on()
+}
+
+/// Says how to get rid of a leftover that [needs a consent](needs_consent).
+pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
+    format!(
+        "to leave it in AWS, run `{}`; to try its delete again, deploy with `--allow-data-loss {}.{address}`",
+        release_command(key, state),
+        key.stack
+    )
 }
 
 /// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.
@@ -89,12 +196,15 @@ pub fn is_called(address: &ResourceAddress, state: &ResourceState, name: &str) -
 
 /// Returns the ids of the deletes that have failed before, and of those that wait for them.
 pub fn stuck(deletes: &[Step]) -> BTreeSet<ResourceAddress> {
-    with_waiting(deletes, |state| state.failed_delete().is_some())
+    with_waiting(deletes, |_, state| state.failed_delete().is_some())
 }
 
 /// Returns the ids of the deletes of some resources, and of those that wait for them.
-fn with_waiting(deletes: &[Step], is_meant: impl Fn(&ResourceState) -> bool) -> BTreeSet<ResourceAddress> {
-    let meant = deletes.iter().filter(|step| step.before.as_ref().is_some_and(&is_meant));
+fn with_waiting(
+    deletes: &[Step],
+    is_meant: impl Fn(&Step, &ResourceState) -> bool,
+) -> BTreeSet<ResourceAddress> {
+    let meant = deletes.iter().filter(|step| step.before.as_ref().is_some_and(|state| is_meant(step, state)));
     let waiting_for = |address: &ResourceAddress| {
         deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
     };

@@ -65,7 +65,7 @@ pub(crate) struct OwnMetadata {
     pub doubtful: Field<bool>,
     /// The nonce of the run whose rollback has given up this replacement, or has got this physical id from a handler.
     pub undone_by: Field<String>,
-    /// The nonce of the first deploy that has failed to delete the resource. Later runs try again, and only warn.
+    /// The nonce of the first deploy that has failed to delete the resource. Later deploys try again only if that can lose nothing.
     pub failed_delete: Field<String>,
     /// Of several resources that share an attachment or the stage of an API, the one with the highest rank has written it last.
     pub rank: Field<u64>,

@@ -225,6 +225,7 @@ impl Judge<'_> {
         PreparedStack {
             warnings,
             recreate: deployment.stack.recreate.clone(),
+            allowed_leftovers: deployment.stack.allowed_leftovers.clone(),
             retire: deployment.stack.retire.clone(),
             bound: Bound::of(&plan.guards, stack.plan()),
             permissions: ReviewedPermissions::of(&plan.guards, stack),

@@ -42,7 +42,7 @@ pub use self::feedback::PlanFeedback;
 pub use self::guards::DataGuard;
 pub use self::guards::{ApprovedPlan, Guards};
 pub use self::judge::{Refusal, Verdict, judge, judge_owners};
-pub use self::names::{Paths, mark_recreated, qualified_names};
+pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
 pub use self::owners::DoomedResource;
 pub use self::planner::RunPlanner;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};

@@ -1,6 +1,6 @@
-//! The names by which an input calls resources, and the resources that it wants recreated.
+//! The names by which an input calls resources, and the resources that it wants recreated or deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
@@ -9,6 +9,7 @@ use crate::provider::{self, Subject};
 use crate::resource_types::facts;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::stack_plan::is_wanted_in;
+use crate::stack_plan::leftovers::needs_consent;
 use crate::state::ResourceState;
 
 /// The construct paths of a stack's resources, by their ids.
@@ -47,6 +48,33 @@ pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Pat
         <[String; 1]>::try_from(found).map_or_else(|_| name.clone(), |[only]| only)
     };
     names.iter().map(qualify).collect()
+}
+
+/// Tells the stacks which of their leftovers the input allows to delete. `paths` has an element for each stack.
+pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) {
+    for name in allowed {
+        let mut found = BTreeSet::new();
+        for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
+            let names = Names { key: stack.key(), paths };
+            let record = &stack.record;
+            if !record
+                .resource_states()
+                .chain(record.pending_resources())
+                .any(|(_, state)| needs_consent(state))
+            {
+                continue;
+            }
+
+            let addresses = record.addresses().chain(record.pending_resources().map(|(address, _)| address));
+            let called = addresses.filter(|address| names.is_called(address, name));
+            found.extend(called.map(|address| (position, address.clone())));
+        }
+
+        // A logical id that several stacks have, as those of two stages do, allows nothing by itself.
+        if let Ok([(position, address)]) = <[_; 1]>::try_from(Vec::from_iter(found)) {
+            stacks[position].allowed_leftovers.push(address);
+        }
+    }
 }
 
 /// A resource that is deployed, and that its template still has.

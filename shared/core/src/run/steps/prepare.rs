@@ -65,6 +65,9 @@ pub struct PreparedStack {
     /// The ids of the resources to replace although they have not changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recreate: Vec<ResourceAddress>,
+    /// The ids of the leftovers whose deletes the input allows.
+    #[serde(default, rename = "allowedLeftovers", skip_serializing_if = "Vec::is_empty")]
+    pub allowed_leftovers: Vec<ResourceAddress>,
     /// The exports that are retired, each with the stacks that import it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,

@@ -98,6 +98,8 @@ pub struct UnplannedStack {
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The ids of the resources to replace although they have not changed.
     pub recreate: Vec<ResourceAddress>,
+    /// The ids of the leftovers whose deletes the input allows, although they [need a consent](stack_plan::leftovers::needs_consent).
+    pub allowed_leftovers: Vec<ResourceAddress>,
     /// Whether the run is only to forget resources.
     pub only_forgets: bool,
     /// The exports to retire, or to keep retired, each with the stacks that import it.
@@ -144,6 +146,7 @@ impl UnplannedStack {
             adopted: None,
             existing: IndexMap::new(),
             recreate: Vec::new(),
+            allowed_leftovers: Vec::new(),
             only_forgets: false,
             retire: BTreeMap::new(),
             begun_at: Timestamp::EPOCH,
