@@ -231,16 +231,18 @@ fn a_retained_queue_returns_from_a_stack_that_has_been_destroyed() {
 }
 
 #[test]
-fn a_queue_that_a_failed_destroy_has_retained_returns_by_its_id() {
+fn a_queue_that_a_failed_destroy_was_told_to_retain_returns_by_its_id() {
     let world = world();
     let api = world.aws.api();
     let bucket = json!({ "Type": "AWS::S3::Bucket", "Properties": { "BucketName": "restored-half" } });
-    let resources = json!({ "Q": retained(queue()), "Files": bucket });
+    let resources = json!({ "Q": queue(), "Files": bucket });
     world.deploy(stack("RestoredHalf", &json!("one"), &resources));
     world.deploy(stack("RestoredHalf", &json!("two"), &resources));
     let url = mark(&world, "RestoredHalf", "Q");
     api.put_object("restored-half", "order", b"kept").unwrap();
-    world.try_destroy(&["RestoredHalf"]).refused("ProvisioningFailed");
+    world
+        .run("cdkd-destroy", &json!({ "stacks": ["RestoredHalf"], "retain": ["Q"] }))
+        .refused("ProvisioningFailed");
 
     run(api, &["rollback", "RestoredHalf", "--dry-run"]).shows("is created empty");
 

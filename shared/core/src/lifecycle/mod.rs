@@ -10,6 +10,7 @@ mod calls;
 mod companions;
 mod create;
 mod delete;
+mod destroy;
 mod early;
 mod engine;
 mod host;

@@ -292,11 +292,6 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Carries out the steps of a destroy.
-    pub async fn destroy(&self, deletes: Vec<Step>) -> Result<Worked> {
-        self.delete_all(deletes, async |step| self.delete_or_give_up(step).await).await
-    }
-
     /// Lets `delete` carry out the steps of a clean-up or a destroy, dependents first.
     pub(super) async fn delete_all(
         &self,

@@ -1,11 +1,15 @@
-//! A delete that keeps failing blocks nothing.
+//! A delete that was refused blocks nothing, and is repeated only if that can lose nothing.
 
-use cdkd_e2e::{App, Handler, QUEUE, Stack, World, setting, success, world};
+use cdkd_e2e::{
+    App, Handler, PARAMETER, QUEUE, Stack, World, says, setting, success, world, world_of_cloud_control,
+};
 use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};
 use serde_json::{Value, json};
 
 use super::resources::resource;
+use super::runs::{check_rolled_back, roll_back};
 use crate::command::run;
+use crate::restored::{has_marker, mark, queue, retained};
 
 fn bucket(stack: &str, name: &str, value: &str) -> Stack {
     let bucket = resource("AWS::S3::Bucket", &json!({ "BucketName": name }));
@@ -65,11 +69,89 @@ fn the_corrected_app_deploys_although_a_handler_refuses_to_delete_its_failed_cre
     };
 
     world.try_deploy(app("wrong")).refused("ProvisioningFailed");
-    world.deploy(app("right"));
-    assert_eq!(handler.take().iter().filter(|request| request.starts_with("Create")).count(), 2);
+    handler.take();
+    for _ in 0..2 {
+        world.deploy(app("right"));
+    }
+    assert_eq!(handler.take(), ["Create"]);
+    run(world.aws.api(), &["status"]).shows("Hook");
 
-    world.deploy(app("right"));
+    world.deploy_with(app("right"), json!({ "allowDataLoss": ["Hook"] })).output();
     assert_eq!(handler.take(), ["Delete wrong"]);
+
+    world.destroy("Corrected");
+    assert!(handler.take().contains(&"Delete wrong".to_owned()));
+}
+
+#[test]
+fn a_bucket_whose_delete_was_refused_stays_until_a_deploy_names_it() {
+    let world = world();
+    let api = world.aws.api();
+    let without_bucket = |value: &str| Stack::with("StillUsed", &json!({ "P": setting(&json!(value)) }));
+    world.deploy(bucket("StillUsed", "still-used", "1"));
+    api.put_object("still-used", "order", b"kept").unwrap();
+    let cause = world.try_deploy(without_bucket("1")).refused("ProvisioningFailed");
+    says(&cause, &["--allow-data-loss StillUsed.Files"]);
+
+    api.delete_object("still-used", "order").unwrap();
+    let refusing = json!({ "options": { "onDataLoss": "refuse" } });
+    assert_eq!(world.deploy_with(without_bucket("2"), refusing).word(), "deployed");
+    assert_eq!(world.deploy(without_bucket("2")).word(), "unchanged");
+    assert!(api.bucket_exists("still-used").unwrap());
+
+    world.deploy_with(without_bucket("2"), json!({ "allowDataLoss": ["StillUsed.Files"] })).output();
+    assert!(!api.bucket_exists("still-used").unwrap());
+}
+
+#[test]
+fn a_leftover_returns_with_its_data_and_survives_the_undo_of_that() {
+    let world = world();
+    let api = world.aws.api();
+    replace_full_bucket(&world, "Revived", ["revived-old", "revived-new"]);
+    api.delete_object("revived-old", "order").unwrap();
+
+    let files = resource("AWS::S3::Bucket", &json!({ "BucketName": "revived-old" }));
+    check_rolled_back(
+        &roll_back(&world, "Revived", json!({ "Files": files, "P": setting(&json!("1")) })),
+        "Revived",
+    );
+    world.deploy(bucket("Revived", "revived-new", "2"));
+    api.put_object("revived-old", "order", b"kept").unwrap();
+
+    world.deploy(bucket("Revived", "revived-old", "3"));
+    assert_eq!(api.list_objects("revived-old", "").unwrap(), ["order"]);
+    assert!(!api.bucket_exists("revived-new").unwrap());
+}
+
+#[test]
+fn a_refused_delete_that_can_lose_nothing_is_repeated() {
+    let world = world_of_cloud_control();
+    let old = resource(PARAMETER, &json!({ "Name": "repeated-delete", "Type": "String", "Value": "old" }));
+    let without_old = || Stack::with("Repeated", &json!({ "P": setting(&json!("1")) }));
+    world.deploy(Stack::with("Repeated", &json!({ "Old": old, "P": setting(&json!("1")) })));
+
+    world.fail(PARAMETER, "DELETE", "repeated-delete");
+    world.try_deploy(without_old()).refused("ProvisioningFailed");
+    world.deploy(without_old());
+    assert_eq!(world.parameters("repeated-delete"), [""; 0]);
+}
+
+#[test]
+fn a_deploy_after_a_failed_destroy_goes_on_with_the_retained_resources() {
+    let world = world();
+    let files = resource("AWS::S3::Bucket", &json!({ "BucketName": "half-destroyed" }));
+    let app = || Stack::with("HalfDestroyed", &json!({ "Files": files, "Jobs": retained(queue()) }));
+    world.deploy(app());
+    let jobs = mark(&world, "HalfDestroyed", "Jobs");
+    world.aws.api().put_object("half-destroyed", "order", b"kept").unwrap();
+
+    world.try_destroy(&["HalfDestroyed"]).refused("ProvisioningFailed");
+    world.deploy(app());
+    assert!(has_marker(&world, "HalfDestroyed", "Jobs", &jobs));
+
+    world.aws.api().delete_object("half-destroyed", "order").unwrap();
+    world.destroy("HalfDestroyed");
+    assert!(world.queue_lives(&jobs));
 }
 
 #[test]
@@ -77,7 +159,9 @@ fn a_run_that_only_tries_a_delete_again_is_not_the_last_deploy() {
     let world = world();
     replace_full_bucket(&world, "TriedAgain", ["tried-again-old", "tried-again-new"]);
     for _ in 0..2 {
-        world.deploy(bucket("TriedAgain", "tried-again-new", "2"));
+        world
+            .deploy_with(bucket("TriedAgain", "tried-again-new", "2"), json!({ "allowDataLoss": ["Files"] }))
+            .output();
     }
 
     world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["TriedAgain"] })).output();
@@ -86,7 +170,9 @@ fn a_run_that_only_tries_a_delete_again_is_not_the_last_deploy() {
     // The delete is still pending after the rollback.
     let api = world.aws.api();
     api.delete_object("tried-again-old", "order").unwrap();
-    world.deploy(bucket("TriedAgain", "tried-again-new", "3"));
+    world
+        .deploy_with(bucket("TriedAgain", "tried-again-new", "3"), json!({ "allowDataLoss": ["Files"] }))
+        .output();
     assert!(api.list_objects("tried-again-old", "").is_err());
 }
 

@@ -230,9 +230,9 @@ impl Rollback<'_> {
     }
 }
 
-/// Returns the state of a resource that a rollback retains. AWS may delete the resource together with what it is built on, so the
+/// Returns the state of a resource that is retained, and stays on record. AWS may delete the resource together with what it is built on, so the
 /// state is marked as doubtful, and the next run reads the resource before it plans.
-pub(super) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
+pub(in crate::lifecycle) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
     // The parameters of a nested stack may name anything.
     let is_built_on_others = state.depends_on().next().is_some() || address.ancestors().next().is_some();
     let can_be_read = !choose(Subject::Existing(state)).is_opaque() && state.type_name() != NESTED;

@@ -8,6 +8,7 @@ mod restore;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+pub(super) use self::clean_up::orphaned;
 use super::engine::{Engine, RecordedResource, all_recorded, finish};
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;

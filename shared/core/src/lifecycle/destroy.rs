@@ -1,0 +1,58 @@
+//! Destroys a stack. What its policies retain leaves the record last, so that a deploy after a failed destroy goes on with these
+//! resources. It would otherwise create empty ones, or find their names taken.
+
+use super::engine::{Engine, RecordedResource};
+use super::phases::Worked;
+use super::steps::StepEnd;
+use super::undo::orphaned;
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::stack_plan::{self, Operation, Step};
+
+impl Engine<'_> {
+    /// Carries out the steps of a destroy.
+    pub async fn destroy(&self, deletes: Vec<Step>) -> Result<Worked> {
+        let has_delete = deletes.iter().any(|step| step.operation == Operation::Delete);
+        let retained: Vec<ResourceAddress> = deletes
+            .iter()
+            .filter(|step| self.is_retained_by_policy(step))
+            .map(|step| step.id.clone())
+            .collect();
+
+        if has_delete && !retained.is_empty() {
+            let delete_others = async |step: &Step| {
+                if retained.contains(&step.id) {
+                    self.hold_back(step).await
+                } else {
+                    self.delete_or_give_up(step).await
+                }
+            };
+            let worked = self.delete_all(deletes.clone(), delete_others).await?;
+            if !matches!(worked, Worked::Done { .. }) {
+                return Ok(worked);
+            }
+        }
+
+        self.delete_all(deletes, async |step| self.delete_or_give_up(step).await).await
+    }
+
+    /// Whether the next destroy would retain the resource of a step too. That is not so if only the input of this one lists it.
+    fn is_retained_by_policy(&self, step: &Step) -> bool {
+        let retains = |address: &ResourceAddress| {
+            self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
+        };
+
+        step.id == step.address && (retains(&step.id) || step.id.ancestors().any(|stack| retains(&stack)))
+    }
+
+    /// Leaves a retained resource on record for now. AWS may delete it together with what it is built on.
+    async fn hold_back(&self, step: &Step) -> Result<StepEnd> {
+        let Some(state) = self.resource(&step.id) else { return Ok(StepEnd::Unchanged) };
+
+        let held_back = orphaned(&step.id, &state);
+        if held_back != state {
+            self.change(RecordedResource::live(&step.id, &state).becomes(held_back)).await?;
+        }
+        Ok(StepEnd::Unchanged)
+    }
+}
