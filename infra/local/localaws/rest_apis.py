@@ -1,6 +1,7 @@
 """A deployment of a REST API is a snapshot of its routes, and a stage serves those of its deployment.
 
 Sources: Amazon API Gateway Developer Guide, "Deploy REST APIs in API Gateway", and the API Reference for the conflicts.
+That a stage outlives a deployment which names it: serverless/serverless, issue 6091.
 """
 
 from __future__ import annotations
@@ -106,21 +107,36 @@ def _check_stage(properties: Properties) -> None:
 
 
 def _refuse_to_delete_served_deployments(handlers: dict[str, Any]) -> None:
-    delete = handlers["delete"]
+    create, delete = handlers["create"], handlers["delete"]
+    # The stages that deployments have created, by API and name.
+    implicit_stages: set[tuple[str, str]] = set()
+
+    def create_and_note_stage(logical_id: str, properties: Properties, *rest: Any) -> Any:
+        api, name = properties.get("RestApiId", ""), properties.get("StageName")
+        is_new = name not in _service()._stages_v1.get(api, {})
+        created = create(logical_id, properties, *rest)
+        if name and is_new:
+            implicit_stages.add((api, name))
+        return created
 
     def delete_unless_served(deployment: str, properties: Properties) -> None:
         api = properties.get("RestApiId", "")
         stages = _service()._stages_v1.get(api, {})
-        # A deployment that names a stage has created it, and takes it along.
         serving = [name for name, stage in stages.items() if stage["deploymentId"] == deployment]
         if set(serving) - {properties.get("StageName")}:
             raise Refused("InvalidRequest", "Active stages pointing to this deployment must be moved or deleted")
+
         for name in serving:
+            # Somebody else's stage stays, and goes on serving the deployment. The source does not say whether that also
+            # holds for a stage that a deployment has created, so the emulator does what could harm an app.
+            if (api, name) not in implicit_stages:
+                return
+            implicit_stages.remove((api, name))
             _service()._delete_stage(api, name)
         delete(deployment, properties)
         _service()._resources.pop(_snapshot_key(api, deployment), None)
 
-    handlers["delete"] = delete_unless_served
+    handlers.update(create=create_and_note_stage, delete=delete_unless_served)
 
 
 def _overwrite(api: str, definition: dict[str, Any]) -> None:

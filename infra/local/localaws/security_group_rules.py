@@ -1,6 +1,7 @@
 """A rule that is a resource of its own takes effect in its security group, and Cloud Control reads it from there.
 
-Source: Amazon EC2 API Reference, "AuthorizeSecurityGroupIngress" and "SecurityGroupRule".
+Sources: Amazon EC2 API Reference, "AuthorizeSecurityGroupIngress" and "SecurityGroupRule". That an outbound rule
+removes the default one, which its delete does not restore: aws-cloudformation/cfn-language-discussion, issue 157.
 """
 
 from __future__ import annotations
@@ -77,8 +78,10 @@ class _Direction:
         rule = _rule_from(properties)
         same = next((other for other in group[self.member] if _service()._rules_match(rule, other)), None)
         if same is None:
+            if self.is_egress:
+                group[self.member][:] = [other for other in group[self.member] if not _allows_everything(other)]
             group[self.member].append(rule)
-        elif self.is_egress and rule["IpProtocol"] == "-1" and properties.get("CidrIp") == "0.0.0.0/0":
+        elif self.is_egress and _allows_everything(rule):
             # A template may declare the outbound rule that each new group has.
             same.update(rule)
         else:
@@ -107,6 +110,10 @@ class _Direction:
         if found := self._find(identifier):
             group, _ = found
             _service()._revoke_sg_rules_by_id(group, group["GroupId"], [identifier], self.is_egress)
+
+
+def _allows_everything(rule: Json) -> bool:
+    return rule["IpProtocol"] == "-1" and [entry["CidrIp"] for entry in rule.get("IpRanges", [])] == ["0.0.0.0/0"]
 
 
 def _rule_from(properties: Properties) -> Json:
