@@ -15,7 +15,9 @@ use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::stack_plan::live::compare::{Differences, compare, observed};
-use cdkd_core::stack_plan::live::owners::{concern_lists, listed_in, without_other_resources};
+use cdkd_core::stack_plan::live::owners::{
+    concern_lists, listed_in, with_lists_of_others, without_other_resources,
+};
 use cdkd_core::stack_plan::live::resource::{Resource, of_state};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Code, Error, Result, provider, schedule, schema, services};
@@ -230,7 +232,7 @@ impl Checker<'_> {
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
         let mut compare_without = |listed: &[Resource]| {
             without_other_resources(resource, &mut model, listed);
-            compare(&schema, &resource.expected(earlier), earlier, &model)
+            compare(&schema, &with_lists_of_others(resource, listed).expected(earlier), earlier, &model)
         };
         let mut differences = compare_without(listed);
         if concern_lists(&resource.type_name, &differences.deployed) {

@@ -59,6 +59,7 @@ mod moves;
 mod neighbours;
 mod nested;
 mod npm;
+mod outbound_rules;
 mod owners;
 mod pages;
 mod pipelines;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use super::found_values::forget_found_values;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
@@ -150,6 +151,7 @@ impl<'a> Target<'a> {
         let mut state = self.noted(before);
         state.clear_deviations();
         state.set_marked(&self.body, &self.placeholders);
+        forget_found_values(&mut state, &self.desired);
         if self.restores.is_none() {
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
             state.change_own(|own| own.references_are_sent.set(has_references.then_some(true)));

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::create::superseded;
 use super::engine::{Engine, finish, put};
-use super::secret_key::restore_key_set_by_hand;
+use super::found_values::restore_found_values;
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
 use crate::error::Result;
@@ -45,7 +45,7 @@ impl Target<'_> {
         }
 
         self.drop_unknown_secrets(state, &mut patch);
-        restore_key_set_by_hand(self, state, &mut patch);
+        restore_found_values(self, state, &mut patch);
         patch
     }
 
@@ -99,7 +99,7 @@ impl Engine<'_> {
     /// Sends one patch, or several if AWS makes only some of the changes at once. Each goes on record, so that a rollback or the next
     /// run goes on from there.
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
-        let mut state = self.note_key_set_by_hand(target, state).await?;
+        let mut state = self.note_found_values(target, state).await?;
 
         while let Some(way) = target.way_through(&state) {
             finish!(self.wait_for_indexes(target, &state).await);
@@ -170,7 +170,8 @@ impl Engine<'_> {
         let mut state = state.clone();
         self.share_embedded(&mut sent, &mut state, &mut after).await?;
 
-        let patch = sent.patch(&state);
+        let mut patch = sent.patch(&state);
+        Box::pin(self.keep_default_rules(&sent, &state, &mut patch)).await?;
         Box::pin(self.route_update(&Update { target: &sent, state: &state, after, patch })).await
     }
 

@@ -208,8 +208,6 @@ pub struct TypeFacts {
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Numbers and versions that AWS never lowers again.
     pub only_grows: &'static [&'static str],
-    /// The property for a key of KMS, if the resource returns to the key of AWS without it. An undo returns to the key that it had.
-    pub own_key: Option<&'static str>,
     /// Write-only properties that an update contains only if they have changed.
     pub not_sent_again: &'static [&'static str],
     /// Write-only properties that AWS carries out whenever it gets them.
@@ -370,7 +368,6 @@ const ORDINARY: TypeFacts = TypeFacts {
     intermediate_state: None,
     drop_refused_echoes: None,
     only_grows: &[],
-    own_key: None,
     not_sent_again: &[],
     carried_out_again: &[],
     generator: None,

@@ -43,7 +43,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // Template Reference, `AWS::SecretsManager::Secret`).
         carried_out_again: &["GenerateSecretString", "SecretString"],
         generator: Some("GenerateSecretString"),
-        own_key: Some("KmsKeyId"),
         ..ORDINARY
     },
     TypeFacts { name: "AWS::WAFv2::WebACL", tool_id: Some(ToolId::Whole(web_acl_identifier)), ..ORDINARY },

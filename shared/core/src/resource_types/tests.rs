@@ -47,15 +47,9 @@ fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
     ]
     .concat();
     own.extend(
-        [
-            facts.reference,
-            facts.parent_of_credential,
-            facts.parameter_name,
-            facts.coexists_without,
-            facts.own_key,
-        ]
-        .into_iter()
-        .flatten(),
+        [facts.reference, facts.parent_of_credential, facts.parameter_name, facts.coexists_without]
+            .into_iter()
+            .flatten(),
     );
     own.extend(facts.scope_outside_identifier.iter().chain(&facts.needed_macro).map(|pair| pair.0));
     own.extend(facts.attribute_aliases.iter().chain(&facts.definition).map(|pair| pair.1));

@@ -62,15 +62,25 @@ fn revoke_default(calls: &mut Calls<'_>, id: &str) -> Step<()> {
 /// What EC2 says if a group lacks the rule that is to be revoked.
 const REVOKED: &[&str] = &["InvalidPermission.NotFound", "InvalidParameterValue"];
 
+/// What EC2 says if a group already has a rule that is to be added.
+const DUPLICATE: &[&str] = &["InvalidPermission.Duplicate"];
+
 /// The rules with which a new group lets everything out. Only one in a VPC with IPv6 has the second.
 pub(crate) fn rules_of_new_group() -> [Value; 2] {
     [json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0" }), json!({ "IpProtocol": "-1", "CidrIpv6": "::/0" })]
 }
 
+/// Returns the outbound rules in the properties or the model of a group.
+pub(crate) fn outbound_rules(group: &Value) -> &[Value] {
+    group[EGRESS].as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+/// Whether a rule is one of those that a new group has.
+pub(crate) fn is_default_rule(rule: &Value) -> bool {
+    rules_of_new_group().iter().any(|default| is_same_rule(default, rule))
+}
+
 /// Whether a rule is the placeholder with which CDK keeps a group from letting everything out.
-///
-/// CDK removes it only when the group gets a real outbound rule, which may be a resource of its own. So its removal must not open the
-/// group, not even until that resource revokes the default again (<https://github.com/aws/aws-cdk/issues/987>).
 pub(crate) fn matches_no_traffic(rule: &Value) -> bool {
     rule["CidrIp"] == "255.255.255.255/32" && rule["IpProtocol"] == "icmp" && rule["FromPort"] == 252
 }
@@ -115,7 +125,7 @@ fn bare(rule: &Value) -> Value {
     rule
 }
 
-const EGRESS: &str = "SecurityGroupEgress";
+pub(crate) const EGRESS: &str = "SecurityGroupEgress";
 
 /// The property with the rules of one direction, and the actions that add, remove and describe them.
 const DIRECTIONS: [[&str; 4]; 2] = [
@@ -145,17 +155,18 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let mut others = Vec::new();
     for [property, add, remove, describe] in DIRECTIONS {
         let mut before = items(change.before, property);
-        let mut desired = items(change.desired, property);
-        // Without rules in its template, a group lets everything out.
-        match (property == EGRESS, before.is_empty(), desired.is_empty()) {
-            (true, true, false) => before = rules_of_new_group().to_vec(),
-            (true, false, true) if !before.iter().any(matches_no_traffic) => {
-                desired = rules_of_new_group()[..1].to_vec();
+        let desired = items(change.desired, property);
+        let is_in = |rule: &Value, list: &[Value]| list.iter().any(|other| bare(other) == bare(rule));
+
+        // The first outbound rules of a template take the place of the default rules. Another resource may have revoked those already,
+        // so a default rule that the template wants may or may not be there. No update brings them back by itself.
+        if property == EGRESS && before.is_empty() && !desired.is_empty() {
+            before = rules_of_new_group().to_vec();
+            for rule in desired.iter().filter(|rule| is_default_rule(rule)) {
+                others.push((add, permission(rule)?, DUPLICATE));
             }
-            _ => {}
         }
 
-        let is_in = |rule: &Value, list: &[Value]| list.iter().any(|other| bare(other) == bare(rule));
         let new = desired.iter().filter(|rule| !is_in(rule, &before)).cloned().collect::<Vec<_>>();
         added.push((add, remove, permissions(&new)?));
         for rule in before.iter().filter(|rule| !is_in(rule, &desired)) {
@@ -202,7 +213,7 @@ fn allow(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions: &[V
         return Ok(());
     }
     // EC2 adds all rules of a request or none, so only an earlier try may have added them.
-    let known: &[&str] = if calls.task.again { &["InvalidPermission.Duplicate"] } else { &[] };
+    let known: &[&str] = if calls.task.again { DUPLICATE } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
     calls.remove(Ec2.action(action), input, known)
 }
@@ -248,24 +259,37 @@ mod tests {
     use super::*;
     use crate::services::{Next, Operation, Task, next};
 
-    #[test]
-    fn a_closed_group_stays_closed_when_it_loses_its_placeholder() {
-        let placeholder =
-            json!({ "CidrIp": "255.255.255.255/32", "IpProtocol": "icmp", "FromPort": 252, "ToPort": 86 });
+    /// Returns the actions of an update of the outbound rules, each with the address range of its first rule.
+    fn requests(before: &[&Value], desired: &[&Value]) -> Vec<String> {
         let task = Task {
             type_name: TYPE.name,
             operation: Operation::Update,
             account: &"123456789012".parse().unwrap(),
             region: &"eu-west-1".parse().unwrap(),
             identifier: "sg-1",
-            before: &json!({ EGRESS: [placeholder] }),
-            desired: &json!({}),
+            before: &json!({ EGRESS: before }),
+            desired: &json!({ EGRESS: desired }),
             again: false,
             latest: None,
             mark: "",
             checkpoint: None,
         };
-        assert!(format!("{:?}", next(&task, &[])).contains("RevokeSecurityGroupEgress"));
-        assert!(matches!(next(&task, &[Ok(json!({}))]), Next::Done { .. }));
+
+        let mut requests = Vec::new();
+        while let Next::Ask(request) = next(&task, &vec![Ok(json!({})); requests.len()]) {
+            let range = request.input["IpPermissions"][0]["IpRanges"][0]["CidrIp"].as_str().unwrap_or("IPv6");
+            requests.push(format!("{} {range}", request.action.replace("SecurityGroupEgress", "")));
+        }
+        requests
+    }
+
+    #[test]
+    fn an_update_adds_only_the_rules_of_the_template() {
+        let range = json!({ "CidrIp": "10.0.0.0/8", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443 });
+        let everything = json!({ "CidrIp": "0.0.0.0/0", "IpProtocol": "-1" });
+
+        assert_eq!(requests(&[&range], &[]), ["Revoke 10.0.0.0/8"]);
+        assert_eq!(requests(&[], &[&range]), ["Authorize 10.0.0.0/8", "Revoke 0.0.0.0/0", "Revoke IPv6"]);
+        assert_eq!(requests(&[], &[&everything]), ["Authorize 0.0.0.0/0", "Revoke IPv6"]);
     }
 }

@@ -22,7 +22,9 @@ use crate::name::{Account, Region};
 use crate::{json, schema};
 
 pub use checkpoint::{Checkpoint, Timeout, Waiting};
-pub(crate) use ec2_security_group::{is_same_rule, matches_no_traffic, rules_of_new_group};
+pub(crate) use ec2_security_group::{
+    EGRESS, is_default_rule, is_same_rule, matches_no_traffic, outbound_rules, rules_of_new_group,
+};
 pub(crate) use errors::handler_code;
 pub(crate) use lambda_function::NAME as LAMBDA_FUNCTION;
 pub use lambda_function::log_group_of_function;

@@ -133,6 +133,7 @@ pub(crate) fn build_restoring(
     Error::all(errors)?;
     warnings.extend(planner.warnings.take());
     warnings.extend(super::adopt::warnings_of_moves(tree, record));
+    warnings.extend(super::default_rules::warnings(&applies, record, restoration.is_some()));
 
     wait_only_for_steps(&mut applies, &needs);
 

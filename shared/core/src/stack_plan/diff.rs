@@ -306,8 +306,8 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
         let attempted = state.attempted().filter(|(property, _)| *property == name);
         deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
 
-        if is_group && name == "SecurityGroupEgress" && deployed.is_empty() {
-            // Without traffic rules in its template, a group lets everything out.
+        if is_group && name == services::EGRESS && deployed.is_empty() && !wanted.is_empty() {
+            // The first outbound rules of a template take the place of the default rules.
             deployed.extend(services::rules_of_new_group());
         }
         let has_secret = live[&name] == MASK;

@@ -8,6 +8,7 @@ mod build;
 mod calls;
 pub(crate) mod companions;
 mod coordination;
+mod default_rules;
 mod deletes;
 pub mod diagnostics;
 mod diff;

@@ -53,8 +53,9 @@ pub(crate) struct OwnMetadata {
     pub respelled: List<String>,
     /// The nonce of the run that has done that.
     pub respelled_by: Field<String>,
-    /// The key that a secret had in AWS before a template gave it one. An undo returns to it.
-    pub key_set_by_hand: Field<String>,
+    /// By property, what AWS had before a template set it, unless a reset leads there. For an API deployment, `StageName` has the id of the
+    /// deployment from which it has taken that stage, if the stack does not have that one. An undo returns to these values.
+    pub found_values: Field<Object>,
     /// The create has not ended.
     pub unfinished: Field<bool>,
     /// The token of the Cloud Control request for a resource that has not stabilized.

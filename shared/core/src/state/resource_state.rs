@@ -257,6 +257,15 @@ impl ResourceState {
         self.change_own(|own| own.failed_delete.set(nonce.map(str::to_owned)));
     }
 
+    /// Returns what AWS had for some properties before a template set them.
+    pub fn found_values(&self) -> Map<String, Value> {
+        self.own().found_values.to_map()
+    }
+
+    pub fn set_found_values(&mut self, found: Map<String, Value>) {
+        self.change_own(|own| own.found_values.set_map(found));
+    }
+
     /// Whether AWS may have other properties than those on record.
     pub fn may_deviate(&self) -> bool {
         self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()

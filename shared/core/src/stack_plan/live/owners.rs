@@ -35,20 +35,40 @@ pub fn listed_in(record: &Record) -> Vec<Resource> {
 pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
     for listed in facts(&resource.type_name).listed_resources {
         let Some(items) = found.get_mut(listed.list).and_then(Value::as_array_mut) else { continue };
-        let names_it = |owner: &Value| {
-            *owner == resource.identifier
-                || owner
-                    .as_array()
-                    .is_some_and(|all| all.iter().any(|identifier| *identifier == resource.identifier))
-        };
-        let others = all
-            .iter()
-            .filter(|other| other.type_name == listed.item_type && names_it(&other.deployed[listed.owner]));
-        let others: Vec<Value> = others.map(|other| item_of(listed, other)).collect();
+        let others: Vec<Value> =
+            item_resources(resource, listed, all).map(|other| item_of(listed, other)).collect();
         let own = resource.deployed[listed.list].as_array().map(Vec::as_slice).unwrap_or_default();
         let has = |list: &[Value], item: &Value| list.iter().any(|known| is_same_item(listed, known, item));
         items.retain(|item| has(own, item) || !has(&others, item));
     }
+}
+
+/// Returns a resource with an empty list in the place of each that only other resources fill. Such a list has no default items:
+/// the first outbound rule of a security group takes the place of the one that allows everything.
+pub fn with_lists_of_others(resource: &Resource, all: &[Resource]) -> Resource {
+    let mut completed = resource.clone();
+
+    for listed in facts(&resource.type_name).listed_resources {
+        let is_filled_by_others = item_resources(resource, listed, all).next().is_some();
+        if is_filled_by_others && let Some(properties) = completed.deployed.as_object_mut() {
+            properties.entry(listed.list).or_insert(Value::Array(Vec::new()));
+        }
+    }
+    completed
+}
+
+/// Returns those of `all` resources that stand for items in a list of another one.
+fn item_resources<'a>(
+    resource: &'a Resource,
+    listed: &'a ListedResources,
+    all: &'a [Resource],
+) -> impl Iterator<Item = &'a Resource> {
+    let names_it = |owner: &Value| match owner {
+        Value::Array(owners) => owners.iter().any(|owner| *owner == resource.identifier),
+        owner => *owner == resource.identifier,
+    };
+    all.iter()
+        .filter(move |other| other.type_name == listed.item_type && names_it(&other.deployed[listed.owner]))
 }
 
 /// Whether differences are in a list to which the resources of other stacks may have added.

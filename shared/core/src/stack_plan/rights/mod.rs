@@ -20,7 +20,7 @@ use crate::json::scalar;
 use crate::name::{PhysicalId, ResourceType};
 use crate::resource_types::{Grant, facts, granting_properties, open_settings};
 use crate::schema::is_custom;
-use crate::services::{matches_no_traffic, rules_of_new_group};
+use crate::services::{EGRESS, matches_no_traffic};
 use crate::state::Record;
 use crate::value::same;
 
@@ -359,19 +359,12 @@ impl<'v> Models<'v> {
         let Self { before, after, .. } = *self;
         match facts(self.type_name).grant {
             Some(Grant::Rules) => {
-                let old = &before["SecurityGroupEgress"];
-                let new = &after["SecurityGroupEgress"];
-                // A group that loses its last rule lets everything out again.
-                let is_emptied = list(new).is_empty()
-                    && !list(old).is_empty()
-                    && !list(old).into_iter().any(matches_no_traffic);
-                let everything: Value = rules_of_new_group().into_iter().take(1).collect();
                 let mut found = rules(
                     RightChange::LetIn,
                     &before["SecurityGroupIngress"],
                     &after["SecurityGroupIngress"],
                 );
-                found.extend(rules(RightChange::LetOut, old, if is_emptied { &everything } else { new }));
+                found.extend(rules(RightChange::LetOut, &before[EGRESS], &after[EGRESS]));
                 found
             }
             Some(Grant::Ingress) => rules(RightChange::LetIn, before, after),

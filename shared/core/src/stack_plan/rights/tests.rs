@@ -138,12 +138,7 @@ fn every_way_to_gain_a_permission_counts() {
             json!({ "PublicAccessBlockConfiguration": { "BlockPublicPolicy": false } }),
             "grant {BlockPublicPolicy:false}",
         ),
-        (
-            "EC2::SecurityGroup",
-            json!({ "SecurityGroupEgress": [rule(443, "a")] }),
-            json!({}),
-            "letOut {IpProtocol:-1,CidrIp:0.0.0.0/0}",
-        ),
+        ("EC2::SecurityGroup", json!({ "SecurityGroupEgress": [rule(443, "a")] }), json!({}), ""),
         ("EC2::SecurityGroupIngress", rule(22, "a"), rule(22, "b"), ""),
         (
             "EC2::SecurityGroup",

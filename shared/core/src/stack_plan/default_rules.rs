@@ -1,0 +1,58 @@
+//! Warns where a security group does not end up with the outbound rules that its template suggests.
+
+use serde_json::Value;
+
+use super::{Operation, Step};
+use crate::resource_types::{Grant, facts};
+use crate::services::{EGRESS, is_default_rule, matches_no_traffic, outbound_rules};
+use crate::state::Record;
+
+/// Returns a warning for each group that loses the last outbound rule of its template. `goes_back` says that the run is a rollback.
+pub(super) fn warnings(applies: &[Step], record: &Record, goes_back: bool) -> Vec<String> {
+    let mut warnings = Vec::new();
+
+    for step in applies.iter().filter(|step| loses_last_rule(step)) {
+        let id = &step.id;
+        let had_default_rule =
+            step.before.as_ref().is_some_and(|state| state.found_values().contains_key(EGRESS));
+
+        if goes_back && had_default_rule {
+            warnings.push(format!(
+                "`{id}` gets the default rule back that it had, which allows all outbound traffic"
+            ));
+        } else if !has_separate_rule(step, applies, record) {
+            warnings.push(format!(
+                "`{id}` loses its last outbound rule, and gets the default rule of a new group only if a failed deploy has \
+                 just removed that; to allow all outbound traffic, add that rule to the app"
+            ));
+        }
+    }
+    warnings
+}
+
+fn loses_last_rule(step: &Step) -> bool {
+    let Some(before) = &step.before else { return false };
+    let is_group = facts(&step.type_name).has_traffic_rules();
+
+    is_group
+        && step.operation == Operation::Update
+        && restricts_traffic(before.properties())
+        && outbound_rules(&step.desired).is_empty()
+}
+
+/// Whether a group has rules that let some traffic out, and none that lets out all. That one would stay.
+fn restricts_traffic(group: &Value) -> bool {
+    let rules = outbound_rules(group);
+    rules.iter().any(|rule| !matches_no_traffic(rule)) && !rules.iter().any(is_default_rule)
+}
+
+/// Whether an outbound rule of the group is a resource of its own. A new group would then lose its default rule too.
+fn has_separate_rule(group: &Step, applies: &[Step], record: &Record) -> bool {
+    let recorded = record.resource_states().map(|(_, state)| (state.type_name(), state.properties()));
+    let planned = applies.iter().map(|step| (&step.type_name, &step.desired));
+
+    recorded.chain(planned).any(|(type_name, rule)| {
+        let is_of_group = group.identifier.as_ref().is_some_and(|id| rule["GroupId"] == id.as_str());
+        is_of_group && matches!(facts(type_name).grant, Some(Grant::Egress))
+    })
+}
