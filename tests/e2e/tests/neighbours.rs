@@ -11,6 +11,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::command::run;
+use crate::lifecycle::resources::resource;
+use crate::lifecycle::runs::{check_rolled_back, roll_back};
 use crate::nested::nested;
 use crate::restored::{queue, retained};
 
@@ -87,6 +89,41 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
     let last = served();
     run(world.aws.api(), &["destroy", "Served", "--retain-all", "--yes"]).shows("kept in AWS");
     assert_eq!(served(), last);
+}
+
+#[test]
+fn a_deployment_gives_the_stage_of_another_stack_back() {
+    let world = world_of_cloud_control();
+    let method = json!({ "get": { "x-amazon-apigateway-integration": { "type": "mock" } } });
+    let body = json!({ "swagger": "2.0", "info": { "title": "shared" }, "paths": { "/orders": method } });
+    let stage =
+        json!({ "RestApiId": { "Ref": "Api" }, "StageName": "prod", "DeploymentId": { "Ref": "First" } });
+    let resources = json!({
+        "Api": resource("AWS::ApiGateway::RestApi", &json!({ "Name": "shared", "Body": body })),
+        "First": resource("AWS::ApiGateway::Deployment", &json!({ "RestApiId": { "Ref": "Api" } })),
+        "Stage": resource("AWS::ApiGateway::Stage", &stage),
+    });
+    world.deploy(Stack::with("StageOwner", &resources));
+
+    let api = world.physical_id("StageOwner", "Api");
+    let served = || {
+        let path = format!("/restapis/{api}/stages/prod");
+        let stage = world.aws.api().rest_ok("apigateway", Method::GET, &path, &[], &[]).unwrap();
+        serde_json::from_slice::<Value>(&stage.body).unwrap()["deploymentId"].clone()
+    };
+    let first = served();
+    let guest = |id: &str| json!({ id: resource("AWS::ApiGateway::Deployment", &json!({ "RestApiId": api, "StageName": "prod" })) });
+
+    check_rolled_back(&roll_back(&world, "StageGuest", guest("Second")), "StageGuest");
+    assert_eq!(served(), first);
+
+    // The last deployment has got the stage from one of its own stack.
+    for id in ["Second", "Third"] {
+        world.deploy(Stack::with("StageGuest", &guest(id)));
+        assert_ne!(served(), first);
+    }
+    world.destroy("StageGuest");
+    assert_eq!(served(), first);
 }
 
 #[test]
