@@ -7,6 +7,7 @@ use cdkd_core::error::Cause;
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::Options;
 use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::assets::Upload;
@@ -83,7 +84,8 @@ pub(crate) async fn read<'i>(
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
     }
-    selection.notices.extend(lasting_stacks(input, &records, &invocation.settings.rules));
+    let notices = lasting_stacks(input, &selection, &records, &invocation.settings.rules);
+    selection.notices.extend(notices);
 
     // A deploy reports a missing asset only if it has to publish it, and a dry run cannot know that.
     let (upload, warnings_of_missing_assets) = templates.upload(invocation, run, &assets_to_publish).await?;
@@ -136,17 +138,30 @@ async fn task(
 }
 
 /// Returns a notice for each stack that the input wants to expire, and that cannot.
-fn lasting_stacks(input: &DeployInput, records: &Records, rules: &Rules) -> Vec<String> {
+fn lasting_stacks(
+    input: &DeployInput,
+    selection: &Selection,
+    records: &Records,
+    rules: &Rules,
+) -> Vec<String> {
     if !matches!(input.expiry(), Some(Expiry::After(_))) {
         return Vec::new();
     }
     let lasts = |record: &Record| !record.is_new() && record.expiry().is_none();
+    let is_dependency = |key: &RecordKey| {
+        selection.stacks.iter().any(|stack| stack.included_as_dependency && stack.key() == *key)
+    };
 
     let mut notices = Vec::new();
     for (key, record) in records {
         if record.as_ref().is_some_and(lasts) {
             notices.push(format!(
                 "{key} does not expire: only the deploy that creates a stack can make it do so"
+            ));
+        } else if is_dependency(key) && record.as_ref().and_then(Record::expiry).is_none() {
+            notices.push(format!(
+                "{key} does not expire, because the run has it only as a dependency; `cdkdctl destroy {}` removes it",
+                key.stack
             ));
         } else if rules.needs_saved_plan(key) || rules.guards_data(key) {
             notices

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, import, producer, setting, world};
+use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, setting, world};
 use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};
 use serde_json::{Value, json};
 
@@ -80,4 +80,28 @@ fn a_deploy_that_fails_extends_the_expiry_of_all_its_stacks() {
     let planned =
         world.run("cdkd-plan", &json!({ "assembly": world.upload(&good()), "expireIn": "5d" })).output();
     assert_eq!(world.run("cdkd-deploy", &json!({ "planId": planned["planId"] })).word(), "deployed");
+}
+
+#[test]
+fn a_stack_that_is_created_only_as_a_dependency_gets_no_date() {
+    let world = world();
+    let app = || {
+        App::from([
+            producer("SharedData", &["shared-x"]),
+            consumer("SharedPreview", &["shared-x"]).after(&["SharedData"]),
+        ])
+    };
+
+    let first = world.deploy_with(app(), json!({ "stacks": ["SharedPreview"], "expireIn": "3d" }));
+    assert!(first.says("SharedData (us-east-1) does not expire"), "{}", first.outcome);
+    let status = run(world.aws.api(), &["status"]).result;
+    let expiring: Vec<&str> = status.lines().filter(|line| line.contains("expires")).collect();
+    assert!(matches!(expiring[..], [line] if line.contains("SharedPreview")), "{status}");
+
+    // The flag is not repeated, and nothing changes.
+    let warnings = world.deploy(app()).output()["warnings"].to_string();
+    assert!(
+        warnings.contains("SharedPreview (us-east-1) expires at 20") && !warnings.contains("SharedData"),
+        "{warnings}"
+    );
 }

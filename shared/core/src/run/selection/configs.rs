@@ -146,7 +146,12 @@ impl StackSettings<'_> {
         if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
             config.new_triggers.clone_from(&input.rollback_triggers);
         }
-        config.expiry = input.expiry().map(|lifetime| self.expiry_request(lifetime));
+
+        // A stack that only another one needs may be shared, so it gets no first date.
+        let expires_already = self.record(stack).and_then(Record::expiry).is_some();
+        if !stack.included_as_dependency || expires_already {
+            config.expiry = input.expiry().map(|lifetime| self.expiry_request(lifetime));
+        }
 
         if !input.options.publish_only {
             config.parameters = GivenParameters {

@@ -3,12 +3,14 @@
 use super::apply::{DoneStep, Work};
 use super::finish::{Outcome, StackSummary};
 use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::run::stack::BoundStack;
 use crate::stack_plan::{Operation, Plan};
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
+use crate::text::format_time;
 
 /// Updates the records of a stack that is deployed. `cleaned` says whether the clean-up has taken place, or
 /// there was none to do. If not, held exports stay for the next run. Returns whether resources or exports are
@@ -39,7 +41,14 @@ pub fn warnings(
     warnings.extend(stack.parameters.unmatched.iter().map(|name| {
         format!("parameter `{name}`: its AllowedPattern is not understood here and was not checked")
     }));
+    warnings.extend(warning_of_expiry(&plan.key, evaluation));
     warnings
+}
+
+fn warning_of_expiry(key: &RecordKey, evaluation: &Evaluation) -> Option<String> {
+    let deploy = &evaluation.stacks.get(StackPath::root())?.deploy;
+    let date = format_time(deploy.expiry().filter(|_| !deploy.is_dissolving)?);
+    Some(format!("{key} expires at {date}, and is then destroyed; `--expire-in never` ends that"))
 }
 
 /// The facts from which the summary of a deployed stack is made.
