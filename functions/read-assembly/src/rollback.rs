@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
+use cdkd_aws::store::owners::{Wanted, check_unowned};
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::forget::has_forgotten;
@@ -28,7 +29,7 @@ use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::IN_FLIGHT;
-use crate::owners::{self, Wanted};
+use crate::owners;
 use crate::templates::Descriptions;
 
 /// What a rollback needs besides the templates.
@@ -313,14 +314,9 @@ async fn check_owners(
     Error::all(owners::stacks_of_cloudformation(invocation, &gone).await?)?;
     let mut wanted = Vec::new();
     for (key, restoration) in restorations {
-        wanted.extend(restoration.retained.iter().map(|(id, state)| Wanted {
-            key: key.clone(),
-            address: id.clone(),
-            type_name: state.type_name().to_owned(),
-            physical_id: state.id().to_owned(),
-        }));
+        wanted.extend(restoration.retained.iter().map(|(id, state)| Wanted::retained(key, id, state)));
     }
-    owners::check_unowned(invocation, &wanted).await
+    check_unowned(invocation, &wanted).await
 }
 
 fn member(scope: &RollbackScope<'_>, key: &RecordKey, record: &Record, revision: Revision) -> Member {

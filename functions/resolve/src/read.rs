@@ -139,7 +139,7 @@ pub(crate) async fn plan(
     if planned.needs_resources_of_others() {
         facts.resources_of_others = others.listed().await?;
     }
-    facts.retained = Box::pin(retained::to_take_back(invocation, stack, planned.plan())).await?;
+    facts.retained = Box::pin(retained::find(invocation, stack, planned.plan())).await?;
 
     Ok(planned.with_facts(facts))
 }

@@ -1,14 +1,15 @@
-//! Finds out which resources that have left the records a plan can take back.
+//! Finds out which resources that have left the records a plan can take back, and which it would leave behind.
 
 use cdkd_aws::Invocation;
-use cdkd_core::Result;
+use cdkd_aws::store::owners::{Wanted, check_unowned};
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::stack_plan::Plan;
 use cdkd_core::stack_plan::restoration::{Earlier, Restoration};
-use cdkd_core::stack_plan::retained::{RetainedResources, is_on_record, retained_under};
+use cdkd_core::stack_plan::retained::{RetainedInAws, is_on_record, predecessors, retained_under};
 use cdkd_core::state::ResourceState;
+use cdkd_core::{Code, Result};
 
 use crate::each;
 
@@ -28,26 +29,52 @@ async fn is_gone(invocation: &Invocation, key: &RecordKey, state: &ResourceState
     matches!(invocation.aws.cloud_control.of(&key.region).read(&type_name, &identifier).await, Ok(None))
 }
 
-/// Returns what a stack has retained under the names that its plan needs, as far as it still exists. The history is read only if
-/// the plan needs such a name.
-pub(crate) async fn to_take_back(
+/// Returns what a stack has retained under the names or the logical ids for which its plan creates resources, as far as it still exists.
+/// The history is read only if the plan has such a create.
+///
+/// # Errors
+/// Returns `CannotAdopt` if the plan needs the name of a retained resource that another stack has taken over since.
+pub(crate) async fn find(
     invocation: &Invocation,
     stack: &UnplannedStack,
     plan: &Plan,
-) -> Result<RetainedResources> {
-    let mut existing = RetainedResources::new();
+) -> Result<RetainedInAws> {
+    let mut found = RetainedInAws::default();
+    let key = stack.key();
+
     let names = plan.retained_names(&stack.record);
-    if names.is_empty() {
-        return Ok(existing);
+    // A rollback knows by itself which resources return.
+    let new_stores = if stack.restoration().is_some() { Vec::new() } else { plan.new_stores() };
+    if names.is_empty() && new_stores.is_empty() {
+        return Ok(found);
     }
 
-    let entries = invocation.state.revisions(stack.key()).read_entries().await?;
-    let retained: Vec<_> = entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
+    let entries = invocation.state.revisions(key).read_entries().await?;
+    let mut retained: Vec<_> = entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
+    retained.retain(|earlier| !is_on_record(&stack.record, earlier.state));
 
     for (address, state) in retained_under(&names, &retained) {
-        if !is_on_record(&stack.record, &state) && !is_gone(invocation, stack.key(), &state).await {
-            existing.insert(address, state);
+        if is_gone(invocation, key, &state).await {
+            continue;
+        }
+        match check_unowned(invocation, &[Wanted::retained(key, &address, &state)]).await {
+            Ok(()) => drop(found.to_take_back.insert(address, state)),
+            // The resource may yet get another name. Otherwise its create fails.
+            Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
+            Err(error) => return Err(error),
         }
     }
-    Ok(existing)
+
+    for (address, state) in predecessors(&new_stores, &retained) {
+        if found.has(&address, &state) || is_gone(invocation, key, &state).await {
+            continue;
+        }
+        match check_unowned(invocation, &[Wanted::retained(key, &address, &state)]).await {
+            // Its data is in use elsewhere.
+            Err(error) if error.code() == Code::CannotAdopt => {}
+            // A plan that only warns does not depend on the records of all other stacks.
+            Ok(()) | Err(_) => drop(found.left_behind.insert(address, state)),
+        }
+    }
+    Ok(found)
 }

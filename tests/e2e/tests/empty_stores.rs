@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::approval::on_terminal;
 use crate::command::{Said, folder, run, text};
-use crate::lifecycle::resources::table;
+use crate::lifecycle::resources::{resource, table};
 use crate::lifecycle::runs::roll_back;
 use crate::restored::retained;
 
@@ -139,4 +139,61 @@ fn a_table_that_changes_its_type_is_kept_by_the_flag_in_the_hint() {
     run(api, &["rollback", "Retyped", "--yes"]).refuses("changes its type");
     command(&world, "Retyped", &changed, "deploy --refuse-data-loss").shows("Retyped");
     assert!(app_sees_order(&world, "Retyped"));
+}
+
+#[test]
+fn a_reverted_removal_of_a_retained_table_is_a_loss() {
+    let world = world();
+    let orders = retained(table("id"));
+    deploy_full_table(&world, "Reverted", &orders);
+    let flag = format!("--adopt Reverted:Orders={}", world.held("Reverted"));
+    world.deploy(Stack::with("Reverted", &json!({ "P": setting(&json!("none")) })));
+
+    let reverted = resources("Orders", &orders);
+    command(&world, "Reverted", &reverted, "plan").shows("! data loss");
+    command(&world, "Reverted", &reverted, "deploy --refuse-data-loss").refuses(&flag);
+
+    command(&world, "Reverted", &reverted, &format!("deploy --refuse-data-loss {flag}")).shows("deployed");
+    assert!(app_sees_order(&world, "Reverted"));
+}
+
+#[test]
+fn another_template_for_a_generated_secret_is_a_loss() {
+    let world = world();
+    let app = |fields: &str| {
+        let generator = json!({ "SecretStringTemplate": fields, "GenerateStringKey": "password" });
+        json!({ "Login": resource("AWS::SecretsManager::Secret", &json!({ "GenerateSecretString": generator })) })
+    };
+    world.deploy(Stack::with("FilledIn", &app(r#"{"key":""}"#)));
+    let secret = world.physical_id("FilledIn", "Login");
+    let by_hand = json!({ "SecretId": secret, "SecretString": r#"{"key":"by hand"}"# });
+    world.aws.api().json(Json::SecretsManager, "PutSecretValue", &by_hand).unwrap();
+
+    let edited = app(r#"{"key":"","host":""}"#);
+    command(&world, "FilledIn", &edited, "plan").shows("! data loss");
+    command(&world, "FilledIn", &edited, "deploy --refuse-data-loss")
+        .refuses("--allow-data-loss FilledIn.Login");
+
+    let value =
+        world.aws.api().json(Json::SecretsManager, "GetSecretValue", &json!({ "SecretId": secret })).unwrap();
+    assert_eq!(value["SecretString"], by_hand["SecretString"]);
+    command(&world, "FilledIn", &edited, "deploy --allow-data-loss FilledIn.Login").shows("deployed");
+}
+
+#[test]
+fn a_new_image_for_an_instance_with_a_data_volume_is_a_loss() {
+    let world = world();
+    let app = |image: &str| {
+        let volumes = json!([{ "DeviceName": "/dev/sdf", "Ebs": { "VolumeSize": 100 } }]);
+        let instance =
+            json!({ "ImageId": image, "InstanceType": "t3.micro", "BlockDeviceMappings": volumes });
+        json!({ "Host": resource("AWS::EC2::Instance", &instance) })
+    };
+    world.deploy(Stack::with("WithVolume", &app("ami-11111111")));
+    let mark = world.mark();
+
+    command(&world, "WithVolume", &app("ami-22222222"), "plan").shows("! data loss");
+    command(&world, "WithVolume", &app("ami-22222222"), "deploy --refuse-data-loss")
+        .refuses("--allow-data-loss WithVolume.Host");
+    assert_eq!(world.mutations(mark), [""; 0]);
 }

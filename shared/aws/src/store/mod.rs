@@ -17,6 +17,7 @@ pub mod journal;
 mod log;
 pub mod objects;
 pub mod other_stacks;
+pub mod owners;
 pub mod protocol;
 pub mod records;
 pub mod revisions;

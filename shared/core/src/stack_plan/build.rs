@@ -561,6 +561,7 @@ impl Planner<'_> {
             exports: Vec::new(),
             is_exposed: false,
             has_empty_successor: false,
+            leaves_behind: None,
         })
     }
 }

@@ -138,6 +138,7 @@ pub(super) fn deletes_but(
             exports: Vec::new(),
             is_exposed: false,
             has_empty_successor: false,
+            leaves_behind: None,
             // Dependents go first.
             needs: dependents.map(|(other, _)| other.clone()).collect(),
             weight: weights.get(id).copied().unwrap_or(1),

@@ -3,8 +3,9 @@
 use super::companions::on_delete;
 use super::identity::names;
 use super::ownership::Remnant;
+use super::rotation::generates_new_value;
 use super::{Operation, Phase, Step};
-use crate::resource_types::{OnDelete, companion, holds_data, holds_data_of_app};
+use crate::resource_types::{OnDelete, companion, has_data_volume, holds_data, holds_data_of_app};
 use crate::schema;
 use crate::state::{Record, ResourceState};
 
@@ -15,9 +16,11 @@ pub(crate) fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
 pub(crate) fn abandons_data(step: &Step) -> bool {
-    let is_store = step.before.as_ref().is_some_and(|state| holds_data_of_app(state.type_name()));
+    let is_store = step.before.as_ref().is_some_and(|state| {
+        holds_data_of_app(state.type_name()) || has_data_volume(state.type_name(), state.properties())
+    });
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
-    step.has_empty_successor || is_store && is_replaced && step.retains()
+    step.has_empty_successor || step.leaves_behind.is_some() || is_store && is_replaced && step.retains()
 }
 
 /// Whether a step is that of a resource without data, which gives up a store of another stack for an empty one.
@@ -43,9 +46,15 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
             && !companion.has_same_target(&state.last_sent().preview(), &step.desired);
         return is_redirected || step.operation == Operation::Delete && effect != OnDelete::KeepsData;
     }
+    if generates_new_value(step).is_some() {
+        return true;
+    }
+
+    let is_store = |state: &ResourceState| {
+        holds_data(state.type_name()) || has_data_volume(state.type_name(), state.properties())
+    };
     let is_remnant = |state: &ResourceState| step.id != step.address && Remnant::of(state).is_some();
-    let has_data =
-        step.before.as_ref().is_some_and(|state| holds_data(state.type_name()) && !is_remnant(state));
+    let has_data = step.before.as_ref().is_some_and(|state| is_store(state) && !is_remnant(state));
     has_data && step.removes() && !step.retains()
 }
 

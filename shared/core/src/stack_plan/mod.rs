@@ -77,7 +77,7 @@ pub(crate) use removed::fingerprints;
 pub use replacement::{PropertyChange, RequiredChange, check_identity};
 pub(crate) use replacement::{fixed_identity, is_deleted_first, replacement_policy};
 pub(crate) use rights::denying;
-pub(crate) use rotation::{changed_generator, refresh_secrets};
+pub(crate) use rotation::{changed_generator, generates_new_value, refresh_secrets};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use tags::changes_tags;
@@ -189,6 +189,9 @@ pub struct Step {
     /// another stack. Only the plan of the whole run knows that.
     #[serde(skip)]
     pub has_empty_successor: bool,
+    /// The resource with data that the logical id has retained earlier, if the step creates an empty one all the same.
+    #[serde(skip)]
+    pub leaves_behind: Option<PhysicalId>,
 }
 
 /// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.

@@ -109,6 +109,7 @@ mod tests {
             exports: Vec::new(),
             is_exposed: false,
             has_empty_successor: false,
+            leaves_behind: None,
         }
     }
 

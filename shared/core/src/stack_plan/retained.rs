@@ -1,5 +1,7 @@
 //! A resource that a stack has retained keeps its name in AWS. If that is a fixed one, no later deploy could create the resource
 //! again, so such a deploy takes it back. The same holds for an attachment, such as the policy of a topic.
+//!
+//! A resource with a generated name is created anew instead. If it holds data, that counts as a loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +11,34 @@ use super::identity::{self, ResourceIdentity};
 use super::restoration::Earlier;
 use super::{Operation, Plan, Step};
 use crate::address::ResourceAddress;
-use crate::name::ResourceType;
-use crate::resource_types::facts;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
+use crate::resource_types::{facts, holds_data_of_app};
 use crate::schema::{self, PropertyPath};
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
+use crate::text::quoted;
 
 /// How the preview of a value begins that is not known yet.
 pub(crate) const UNKNOWN: &str = "(known after";
 
 /// The resources that a plan takes back, by their ids.
 pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
+
+/// The resources that a stack has retained, that still exist, and that concern its plan.
+#[derive(Default)]
+pub struct RetainedInAws {
+    /// These have the names that the plan needs.
+    pub to_take_back: RetainedResources,
+    /// These have the data of logical ids for which the plan creates empty resources.
+    pub left_behind: RetainedResources,
+}
+
+impl RetainedInAws {
+    /// Whether a logical id or a resource is already among those to take back.
+    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        self.to_take_back.iter().any(|(id, taken)| id == address || taken.has_same_id(state))
+    }
+}
 
 /// A step that needs a name which the stack may have retained.
 pub struct WantedName<'p> {
@@ -99,12 +118,37 @@ impl Plan {
         names
     }
 
+    /// Returns the steps that give a logical id its first resource, if the app will keep data in that.
+    pub fn new_stores(&self) -> Vec<&Step> {
+        let is_new = |step: &&Step| step.operation == Operation::Create && step.restores.is_none();
+        self.applies.iter().filter(is_new).filter(|step| holds_data_of_app(&step.type_name)).collect()
+    }
+
+    /// Whether the name of the resource of a step has a part that is known only during the deploy.
+    pub fn has_unknown_name(&self, address: &ResourceAddress) -> bool {
+        self.step(address).is_ok_and(|step| {
+            naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))
+                || has_unknown_part(&attachments(&step.type_name, &step.desired))
+        })
+    }
+
+    /// Notes that the step with an id creates an empty resource, although the retained one still exists.
+    pub(crate) fn leave_behind(&mut self, address: &ResourceAddress, retained: &ResourceState) {
+        let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
+        step.leaves_behind = Some(retained.id().to_owned());
+
+        self.warnings.push(format!(
+            "`{address}` is created empty, although the stack has retained `{}` with its data; to go on with that one, deploy with `{}`",
+            retained.id(),
+            adopt_flag(&self.key, address, retained.id())
+        ));
+    }
+
     /// Lets the step with an id take a resource back, instead of creating one.
     pub(crate) fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
+        let is_uncertain = self.has_unknown_name(address);
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
 
-        let is_uncertain = naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))
-            || has_unknown_part(&attachments(&step.type_name, &step.desired));
         if is_uncertain {
             let physical_id = state.id();
             self.warnings.push(format!("`{address}` gets `{physical_id}` back, which the stack has retained, if it is given that name again"));
@@ -113,6 +157,28 @@ impl Plan {
         }
         self.taken_back.insert(address.to_owned(), state);
     }
+}
+
+/// Returns the flag with which a deploy gives an existing resource to a logical id.
+pub(crate) fn adopt_flag(key: &RecordKey, address: &ResourceAddress, physical_id: &PhysicalId) -> String {
+    format!("--adopt {}", quoted(&format!("{}:{address}={physical_id}", key.stack)))
+}
+
+/// Returns the resource that the logical id of each step has retained last, if that is of the same kind. The latest come last.
+pub fn predecessors(steps: &[&Step], retained: &[Retained<'_>]) -> RetainedResources {
+    let mut found = RetainedResources::new();
+
+    for step in steps {
+        let kind = identity::kind_of(&step.type_name);
+        let is_predecessor = |earlier: &&Retained<'_>| {
+            earlier.id == Some(&step.id) && identity::kind_of(earlier.state.type_name()) == kind
+        };
+
+        if let Some(earlier) = retained.iter().rfind(is_predecessor) {
+            found.insert(step.id.clone(), earlier.state.clone());
+        }
+    }
+    found
 }
 
 fn makes_new_resource(step: &Step) -> bool {

@@ -42,9 +42,10 @@ pub(crate) fn changed_generator(
     (!schema::same(&before[name], desired.get(name)?)).then_some(name)
 }
 
-pub(super) fn warning_about_new_value(step: &Step) -> Option<String> {
-    let before = step.before.as_ref()?;
-    let name = changed_generator(&step.type_name, before.properties(), &step.desired)?;
+/// Returns the property because of which a step gives a secret another value. That also drops the fields that people have filled in.
+pub(crate) fn generates_new_value(step: &Step) -> Option<&'static str> {
+    let before = step.before.as_ref().filter(|_| step.operation == Operation::Update)?;
+    changed_generator(&step.type_name, before.properties(), &step.desired)?;
 
     // The apply generates nothing for a value that may only be masked.
     let undecided = undecided_pointers(before.properties(), &step.desired);
@@ -52,13 +53,14 @@ pub(super) fn warning_about_new_value(step: &Step) -> Option<String> {
         &step.type_name,
         &assume_same(before.properties(), &step.desired, &undecided),
         &step.desired,
-    )?;
+    )
+}
 
-    (step.operation == Operation::Update).then(|| {
-        format!(
-            "AWS generates another value for `{}`, because {name} changes; what has the present value does not follow, and no \
-             rollback brings it back",
-            step.id
-        )
-    })
+pub(super) fn warning_about_new_value(step: &Step) -> Option<String> {
+    let name = generates_new_value(step)?;
+    Some(format!(
+        "AWS generates another value for `{}`, because {name} changes; what has the present value does not follow, and no \
+         rollback brings it back",
+        step.id
+    ))
 }

@@ -517,6 +517,7 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         exports: Vec::new(),
         is_exposed: false,
         has_empty_successor: false,
+        leaves_behind: None,
     }
 }
 

@@ -12,7 +12,8 @@ use crate::stack_plan::leftovers::release_command;
 use crate::stack_plan::losses::{
     abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store, undoes_move,
 };
-use crate::stack_plan::{Operation, Step};
+use crate::stack_plan::retained::adopt_flag;
+use crate::stack_plan::{Operation, Step, generates_new_value};
 use crate::state::ResourceState;
 
 /// A step that may lose data which a guard protects.
@@ -45,6 +46,16 @@ impl Loss<'_> {
         if gives_up_store(step) {
             return format!(
                 "the deploy may give `{name}` an empty store in the place of one in another stack"
+            );
+        }
+        if let Some(retained) = &step.leaves_behind {
+            return format!(
+                "the deploy would create `{name}` ({type_name}) empty, although the stack has retained `{retained}` with its data"
+            );
+        }
+        if let Some(property) = generates_new_value(step) {
+            return format!(
+                "the deploy would replace the whole value of `{name}` ({type_name}), because its {property} changes"
             );
         }
         if abandons_data(step) {
@@ -156,6 +167,17 @@ impl RunPlan<'_> {
                 old.id(),
                 stack = key.stack
             ));
+        }
+        if let Some(retained) = &step.leaves_behind {
+            return Some(format!(
+                "to go on with that one, deploy with `{}`; otherwise ",
+                adopt_flag(key, id, retained)
+            ));
+        }
+        if generates_new_value(step).is_some() {
+            return Some(
+                "take that change back, and set the value in Secrets Manager instead; otherwise ".to_owned(),
+            );
         }
         if gives_up_store(step) {
             return Some(

@@ -14,7 +14,7 @@ use crate::references::exports::Why;
 use crate::run::documents::config::RunConfig;
 use crate::stack_plan::live::owners::{leave_to_others, removes_accepted_items};
 use crate::stack_plan::live::resource::Resource;
-use crate::stack_plan::retained::RetainedResources;
+use crate::stack_plan::retained::RetainedInAws;
 use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
 use crate::timestamp::Timestamp;
@@ -24,8 +24,7 @@ use crate::timestamp::Timestamp;
 pub struct AccountFacts<'f> {
     /// The resources of other stacks that stand for items of lists, if the plan [needs](Planned::needs_resources_of_others) them.
     pub resources_of_others: &'f [Resource],
-    /// The resources that the stack has retained under names that the plan needs, and that still exist.
-    pub retained: RetainedResources,
+    pub retained: RetainedInAws,
 }
 
 impl Planned {
@@ -44,8 +43,11 @@ impl Planned {
             }
         }
 
-        for (address, state) in facts.retained {
+        for (address, state) in facts.retained.to_take_back {
             self.plan.take_back(&address, state);
+        }
+        for (address, state) in &facts.retained.left_behind {
+            self.plan.leave_behind(address, state);
         }
         self
     }

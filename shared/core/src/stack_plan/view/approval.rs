@@ -43,13 +43,13 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         about(
             "it may delete the data in",
             resources(plans, |resource| {
-                resource.loses_data && !resource.is_retained() && !resource.gives_up_store
+                resource.loses_data && !resource.leaves_data_in_aws() && !resource.gives_up_store
             }),
         ),
         about(
             "it may put an empty store in the place of",
             resources(plans, |resource| {
-                resource.loses_data && resource.is_retained() && !resource.gives_up_store
+                resource.loses_data && resource.leaves_data_in_aws() && !resource.gives_up_store
             }),
         ),
         about("it may give an empty store to", resources(plans, |resource| resource.gives_up_store)),

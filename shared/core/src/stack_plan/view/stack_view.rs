@@ -344,6 +344,11 @@ impl ResourceView {
         self.is(Operation::Retain) || self.policy.is_some_and(DeletionPolicy::retains)
     }
 
+    /// Whether the data that the app may lose by the step stays in AWS. A create loses only what was retained earlier.
+    pub(crate) fn leaves_data_in_aws(&self) -> bool {
+        self.is_retained() || self.is(Operation::Create)
+    }
+
     /// Whether the step ends the resource's time in the stack, or may do so.
     pub fn removes(&self) -> bool {
         self.may_replace

@@ -1,0 +1,91 @@
+//! Checks that an existing resource belongs to no other stack, before a run imports it or takes it back.
+
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
+use cdkd_core::schema::is_expanded;
+use cdkd_core::stack_plan::Recorded;
+use cdkd_core::stack_plan::identity::kind_of;
+use cdkd_core::state::ResourceState;
+use cdkd_core::template::Resources as _;
+use cdkd_core::{Code, Error, Result};
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use crate::Invocation;
+
+/// How many records are read at the same time.
+const IN_FLIGHT: usize = 32;
+
+/// A resource that a run shall take over.
+pub struct Wanted {
+    pub key: RecordKey,
+    pub address: ResourceAddress,
+    pub type_name: ResourceType,
+    pub physical_id: PhysicalId,
+}
+
+impl Wanted {
+    /// Returns the wish to give a resource that has left the records to a logical id again.
+    pub fn retained(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Self {
+        Self {
+            key: key.clone(),
+            address: address.clone(),
+            type_name: state.type_name().to_owned(),
+            physical_id: state.id().to_owned(),
+        }
+    }
+}
+
+/// Refuses those of some resources that belong to another stack, of cdkd or of CloudFormation.
+///
+/// # Errors
+/// Returns `CannotAdopt` with the owner, or the error of a read.
+pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result<()> {
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    for one in wanted {
+        let region = &one.key.region;
+        let id = &one.physical_id;
+        if let Some(owner) = invocation.cloudformation.owner(region, &one.type_name, id).await? {
+            let hint = format!("take over the whole stack with `cdkdctl adopt {owner}`");
+            return Err(belongs(one, &format!("the stack `{owner}` of CloudFormation"), &hint));
+        }
+    }
+    let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
+    let keys = invocation.estate.list().await?.into_keys();
+    let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
+        let record = invocation.state.other_records().read(&key).await?;
+        Ok::<_, Error>((key, record))
+    });
+    let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
+    while let Some((key, loaded)) = reads.try_next().await? {
+        let Some(loaded) = loaded else { continue };
+        for (logical_id, state) in loaded.record.resource_states() {
+            let is_it = |one: &&Wanted| {
+                // An earlier run may have taken it over.
+                let is_own = key == one.key && logical_id == one.address;
+                let reference = || Recorded(&loaded.record).reference(logical_id);
+                // The name of a policy is unique only within its role. The apply looks for the owners of its parts.
+                !is_own
+                    && !is_expanded(&one.type_name)
+                    && key.region == one.key.region
+                    && kind_of(state.type_name()) == kind_of(&one.type_name)
+                    && reference().as_plain() == Some(&one.physical_id)
+            };
+            if let Some(one) = wanted.iter().find(is_it) {
+                let hint = format!(
+                    "let cdkd forget it first: `cdkdctl release {} --resource {logical_id}`",
+                    key.stack.root()
+                );
+                return Err(belongs(one, &format!("{key}, as `{logical_id}`"), &hint));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn belongs(wanted: &Wanted, owner: &str, hint: &str) -> Error {
+    let Wanted { address: logical_id, physical_id, .. } = wanted;
+    let message = format!("`{physical_id}` cannot become `{logical_id}`, because it belongs to {owner}");
+    Error::new(Code::CannotAdopt, message).hint(hint)
+}
