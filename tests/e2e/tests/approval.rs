@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use cdkd_e2e::{
     App, Gate, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, says, setting, world,
@@ -97,17 +97,22 @@ fn in_python(world: &World, script: &[&str]) -> Command {
     command
 }
 
-fn words(screen: &[u8]) -> String {
+pub(crate) fn words(screen: &[u8]) -> String {
     String::from_utf8_lossy(screen).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Runs the command on a terminal on which somebody types these answers. Returns whether it has succeeded, and the screen.
-pub(crate) fn on_terminal(world: &World, arguments: &[&str], answers: &str) -> (bool, String) {
+/// Starts the command on a terminal whose keyboard and screen are the pipes of the process.
+pub(crate) fn start_on_terminal(world: &World, arguments: &[&str]) -> Child {
     const TERMINAL: &str =
         "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
     let mut command = in_python(world, &[TERMINAL]);
     command.args(arguments).arg("--no-color");
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
+}
+
+/// Runs the command on a terminal on which somebody types these answers. Returns whether it has succeeded, and the screen.
+pub(crate) fn on_terminal(world: &World, arguments: &[&str], answers: &str) -> (bool, String) {
+    let mut child = start_on_terminal(world, arguments);
     // A question that nobody expects is answered with no.
     child.stdin.as_ref().unwrap().write_all(format!("{answers}n\nn\n").as_bytes()).unwrap();
     let _open = child.stdin.take();

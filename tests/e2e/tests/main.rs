@@ -22,6 +22,7 @@ mod changed_secrets;
 mod code_updates;
 mod command;
 mod commits;
+mod consent;
 mod custom;
 mod drift;
 mod early_creates;

@@ -21,7 +21,7 @@ use serde_json::{Map, Value, json};
 use crate::account::connect;
 use crate::app::{App, AppOptions};
 use crate::approve::{Approver, deploy};
-use crate::follow::follow;
+use crate::follow::{Ended, follow};
 use crate::region_runs::NamedStacks;
 use crate::request::{PlanArguments, Request, by_name, parameter};
 use crate::settings::{read_json, unusable};
@@ -196,35 +196,52 @@ pub async fn run_after_plan(
     output: &Output,
     terminal: &Terminal,
 ) -> Result<()> {
-    let mut dry_run = input.clone();
-    dry_run.start.options.dry_run = true;
-    let execution = client.start(Machine::Deploy, &json!(dry_run)).await?;
-    let planned = follow(client, &execution, terminal).await?.succeeded()?;
-    terminal.print(&show::colored_plan(&planned.plan_text(terminal), terminal));
-    let refusal = planned.refusals().into_iter().next();
-    if input.start.options.dry_run {
-        return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
+    let mut planned = dry_run(client, input, terminal).await?;
+    loop {
+        terminal.print(&show::colored_plan(&planned.plan_text(terminal), terminal));
+        let refusal = planned.refusals().into_iter().next();
+        if input.start.options.dry_run {
+            return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
+        }
+        if let Some(rule) = saved_plans::reason(&planned)
+            && !saved_plans::can_be_confirmed(confirmation.is_agreed, terminal)
+        {
+            let unconfirmed = || saved_plans::refusal(&rule, "cdkdctl deploy", planned.plan_id());
+            return Err(refusal.map_or_else(unconfirmed, Error::from));
+        }
+        if confirmation.is_agreed {
+            return run(client, input, output, terminal).await;
+        }
+        if !terminal.confirm(confirmation.question)? {
+            return Ok(());
+        }
+
+        // Such a plan is saved only if the installation has a rule that asks for one.
+        if let Some(id) = planned.plan_id() {
+            let of_plan = StartDeploy {
+                plan_id: Some(id.to_owned()),
+                started_by: input.start.started_by.clone(),
+                ..StartDeploy::default()
+            };
+            return run(client, &of_plan.into(), output, terminal).await;
+        }
+
+        // Somebody else may have deployed while the question was open.
+        let latest = dry_run(client, input, terminal).await?;
+        if latest.shown() == planned.shown() {
+            return run(client, input, output, terminal).await;
+        }
+        terminal.note("something has changed since the plan was made, so it is shown again");
+        planned = latest;
     }
-    if let Some(rule) = saved_plans::reason(&planned)
-        && !saved_plans::can_be_confirmed(confirmation.is_agreed, terminal)
-    {
-        let unconfirmed = || saved_plans::refusal(&rule, "cdkdctl deploy", planned.plan_id());
-        return Err(refusal.map_or_else(unconfirmed, Error::from));
-    }
-    if confirmation.is_agreed {
-        return run(client, input, output, terminal).await;
-    }
-    if !terminal.confirm(confirmation.question)? {
-        return Ok(());
-    }
-    // Such a plan is saved only if the installation has a rule that asks for one.
-    let Some(id) = planned.plan_id() else { return run(client, input, output, terminal).await };
-    let of_plan = StartDeploy {
-        plan_id: Some(id.to_owned()),
-        started_by: input.start.started_by.clone(),
-        ..StartDeploy::default()
-    };
-    run(client, &of_plan.into(), output, terminal).await
+}
+
+async fn dry_run(client: &Client, input: &DeployRequest, terminal: &Terminal) -> Result<Ended> {
+    let mut input = input.clone();
+    input.start.options.dry_run = true;
+
+    let execution = client.start(Machine::Deploy, &json!(input)).await?;
+    follow(client, &execution, terminal).await?.succeeded()
 }
 
 /// Starts a deploy, and prints its result.

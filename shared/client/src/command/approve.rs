@@ -1,6 +1,8 @@
 //! Has a deploy approved. A plan that a person has confirmed is deployed exactly. What nobody has to confirm is planned and judged by the
 //! run itself, under its locks, so that a command never has to join the line a second time.
 
+use std::collections::BTreeSet;
+
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
@@ -26,6 +28,9 @@ const MOST_PLANS: usize = 50;
 const LOST_PLACE: &str =
     "other runs have come in between, and it would also overwrite those that have waited behind it";
 
+/// Why a person is asked who has confirmed another plan in the same command.
+const OTHER_PLAN: &str = "it is not the plan that you have approved";
+
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
 }
@@ -38,6 +43,14 @@ pub struct Approver {
     pub is_agreed: bool,
     /// Whether an earlier deploy has shown that the installation obeys the same input, such as its refusal of data loss.
     pub is_installation_proven: bool,
+}
+
+/// What has happened in a command before it has made its latest plan.
+#[derive(Clone, Copy)]
+struct Earlier {
+    has_lost_place: bool,
+    /// Whether a person has agreed to a plan that does not cover the latest one.
+    has_confirmed_other_plan: bool,
 }
 
 /// Why a plan may be deployed.
@@ -80,7 +93,7 @@ impl Approver {
     }
 
     /// Fails unless the plan may be deployed. Shows it if it needs an approval.
-    fn approve(self, planned: &Ended, has_lost_place: bool, terminal: &Terminal) -> Result<Consent> {
+    fn approve(self, planned: &Ended, earlier: Earlier, terminal: &Terminal) -> Result<Consent> {
         let show = || terminal.announce_plan(&planned.plan_text(terminal));
         // What AWS will say is only predicted, so AWS has the last word.
         let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
@@ -115,7 +128,10 @@ impl Approver {
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(rule);
         concerns.extend((!predictions.is_empty()).then(|| approval::PREDICTED_REFUSAL.to_owned()));
-        concerns.extend(has_lost_place.then(|| LOST_PLACE.to_owned()));
+        concerns.extend(earlier.has_lost_place.then(|| LOST_PLACE.to_owned()));
+        if earlier.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
+            concerns.push(OTHER_PLAN.to_owned());
+        }
         if concerns.is_empty() {
             // Whoever has turned the offered moves down has seen this plan. A run that stops to ask would offer them again.
             return Ok(if offers_moves(planned) { Consent::Confirmed } else { Consent::NotNeeded });
@@ -197,8 +213,9 @@ async fn plan_and_deploy(
     let mut refusal = earlier.and_then(|ended| ended.error.clone());
     refusal.take_if(|error| approver.asks(terminal) || !is_explained_by_plan(error));
 
+    let mut has_confirmed = false;
     loop {
-        let planned =
+        let (planned, removes_more) =
             Box::pin(plan(request, approver, terminal)).await.map_err(|error| after(&changed, &error))?;
         if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
             let message =
@@ -206,9 +223,13 @@ async fn plan_and_deploy(
             return Err(Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`"));
         }
 
-        let has_lost_place = request.waits_in_line() && tries.all > 0;
+        let earlier = Earlier {
+            has_lost_place: request.waits_in_line() && tries.all > 0,
+            has_confirmed_other_plan: has_confirmed || removes_more,
+        };
         let consent =
-            approver.approve(&planned, has_lost_place, terminal).map_err(|error| after(&changed, &error))?;
+            approver.approve(&planned, earlier, terminal).map_err(|error| after(&changed, &error))?;
+        has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
         if let Some(refusal) = refusal.take()
             && consent == Consent::NotNeeded
         {
@@ -298,19 +319,33 @@ fn offers_moves(planned: &Ended) -> bool {
     planned.shown().iter().any(|plan| !plan.offered_moves.is_empty())
 }
 
-/// Makes the plan, with the moves that it offers if a person wants them.
-async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
-    let planned = request.plan(terminal).await?.succeeded()?;
-    if !offers_moves(&planned) || !approver.asks(terminal) {
-        return Ok(planned);
+/// Makes the plan, with the moves that it offers if a person wants them. Also returns whether the plan with the moves removes a
+/// resource that the one shown did not, because somebody else has deployed meanwhile.
+async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<(Ended, bool)> {
+    let shown = request.plan(terminal).await?.succeeded()?;
+    if !offers_moves(&shown) || !approver.asks(terminal) {
+        return Ok((shown, false));
     }
-    terminal.announce_plan(&planned.plan_text(terminal));
+
+    terminal.announce_plan(&shown.plan_text(terminal));
     let response = terminal.ask("Move the equal resources, so that they stay as they are? [Y/n] ")?;
     if ["n", "no"].contains(&response.to_lowercase().as_str()) {
-        return Ok(planned);
+        return Ok((shown, false));
     }
+
     request.input.move_resources.get_or_insert_default().auto = true;
-    request.plan(terminal).await?.succeeded()
+    let with_moves = request.plan(terminal).await?.succeeded()?;
+    let removes_more = !removed_resources(&with_moves).is_subset(&removed_resources(&shown));
+    Ok((with_moves, removes_more))
+}
+
+/// Returns the physical ids of the resources that a plan may remove or replace.
+fn removed_resources(planned: &Ended) -> BTreeSet<&str> {
+    let resources = planned.shown().iter().flat_map(|plan| &plan.resources);
+    resources
+        .filter(|resource| resource.removes())
+        .filter_map(|resource| resource.identifier.as_deref())
+        .collect()
 }
 
 /// Returns the input that deploys a plan, and carries it out as `input` says.

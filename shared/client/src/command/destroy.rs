@@ -117,12 +117,8 @@ impl Destroy {
         }
         if self.yes {
             Box::pin(warn_of_readers(&client, &all, terminal)).await;
-        } else {
-            Box::pin(list_stacks(&client, &all, terminal)).await?;
-            let names: Vec<String> = all.iter().map(|run| run.names(all.len() > 1)).collect();
-            if !terminal.confirm(&format!("Destroy {} in account {}?", names.join(", "), client.account))? {
-                return Ok(());
-            }
+        } else if !Box::pin(confirm(&client, &all, terminal)).await? {
+            return Ok(());
         }
         for (run, resources) in &runs {
             match Box::pin(run.destroy(&client, resources, output, terminal)).await {
@@ -474,6 +470,40 @@ async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) ->
         }
     }
     Ok(())
+}
+
+/// Lists the stacks, and asks whether they are to be destroyed. It asks again if they have got other resources meanwhile.
+async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<bool> {
+    let names: Vec<String> = runs.iter().map(|run| run.names(runs.len() > 1)).collect();
+    let question = format!("Destroy {} in account {}?", names.join(", "), client.account);
+
+    let mut listed = deleted_resources(client, runs).await;
+    loop {
+        list_stacks(client, runs, terminal).await?;
+        if !terminal.confirm(&question)? {
+            return Ok(false);
+        }
+
+        let latest = deleted_resources(client, runs).await;
+        if latest.is_subset(&listed) {
+            return Ok(true);
+        }
+        terminal.note("somebody has deployed since the stacks were listed, so they are listed again");
+        listed = latest;
+    }
+}
+
+/// Returns the types and the physical ids of the resources that no policy retains.
+async fn deleted_resources(client: &Client, runs: &[&Destroy]) -> BTreeSet<(String, String)> {
+    let mut deleted = BTreeSet::new();
+    for run in runs {
+        for DeployedResource { state, .. } in resources_of(client, &run.stacks, run.region.as_deref()).await {
+            if !state.deletion_policy().is_some_and(DeletionPolicy::retains) {
+                deleted.insert((state.type_name().to_string(), state.id().to_string()));
+            }
+        }
+    }
+    deleted
 }
 
 /// Names the readers to a caller who has skipped the listing. Nothing that goes wrong here keeps the destroy from its start.
