@@ -129,10 +129,7 @@ impl Player<'_> {
         Box::pin(self.destroy_importer(importer)).await?;
         Box::pin(self.run_started()).await?;
 
-        // A destroy that has retained a thing leaves its name taken, as in CloudFormation.
-        let has_retained = run.intent.command == Command::Destroy
-            && run.intent.stacks.iter().any(|stack| self.checker.things.has_retained(*stack));
-        if run.intent.changes_resources() && !run.has_succeeded() && step.beside.is_none() && !has_retained {
+        if run.intent.changes_resources() && !run.has_succeeded() && step.beside.is_none() {
             self.failed_app = old_app;
         }
         if step.seeks_way_on {

@@ -79,7 +79,8 @@ fn handle_keyed(account: &Account, actor: &Actor, event: &Value) -> Value {
     let failing = account.faults.borrow_mut().failing.take();
     let mut cloud = account.cloud.borrow_mut();
 
-    let mut id = id_of(KEYED, event["PhysicalResourceId"].as_str().unwrap_or("nothing"));
+    // As in CDK's handlers, a create that fails early answers with an id that names nothing.
+    let mut id = id_of(KEYED, event["PhysicalResourceId"].as_str().unwrap_or(text(event, "RequestId")));
     let properties = event["ResourceProperties"].clone();
     let stays = cloud.resources.get(&id).is_some_and(|found| found.properties["Key"] == properties["Key"]);
 
@@ -91,6 +92,8 @@ fn handle_keyed(account: &Account, actor: &Actor, event: &Value) -> Value {
         ("Update", Some(_)) => {}
         _ => id = cloud.create(actor, KEYED, properties).unwrap_or(id),
     }
+
+    account.named_entries.borrow_mut().follow(actor, event, failing.is_none());
 
     let status = if failing.is_some() { "FAILED" } else { "SUCCESS" };
     json!({ "Status": status, "PhysicalResourceId": identifier_in(&id), "Reason": MESSAGE })

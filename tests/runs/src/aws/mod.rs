@@ -12,6 +12,7 @@ pub mod functions;
 pub mod handlers;
 pub mod http;
 pub mod lambda;
+pub mod named_entries;
 mod resource_handlers;
 pub mod reviewer;
 pub mod s3;
@@ -100,6 +101,7 @@ pub struct Account {
     /// The stacks of CloudFormation that cdkd makes for single resources.
     pub resource_stacks: RefCell<Vec<cloudformation::single::Stack>>,
     pub responses: RefCell<handlers::Responses>,
+    pub named_entries: RefCell<named_entries::NamedEntries>,
     /// The stack that is in the second region.
     pub abroad: Cell<Option<StackName>>,
     /// Whether the apps read the [secret with settings](settings).

@@ -55,6 +55,21 @@ impl Scene<'_> {
                 || format!("{stack}.{path} was {old}"),
             )?;
         }
+
+        for (path, new) in &self.after.stack(stack).ids {
+            let Some(serial) = self.checker.retained.get(&(stack, path.clone())) else { continue };
+            let mut resources = self.before.resources.iter();
+            let Some((old, _)) = resources.find(|(_, resource)| resource.serial == *serial) else { continue };
+
+            let is_empty_queue = !self.before.resources.contains_key(new)
+                && self.after.resources.get(new).is_some_and(|resource| resource.type_name == QUEUE);
+            let is_allowed = !run.intent.input["allowDataLoss"].is_null() || !self.checker.is_of_nobody(old);
+            ensure(
+                !is_empty_queue || is_allowed,
+                (Invariant::GuardsHold, "the app gets an empty store although its retained one exists"),
+                || format!("{stack}.{path} was {old}"),
+            )?;
+        }
         Ok(())
     }
 

@@ -151,8 +151,8 @@ pub struct Checker {
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
-    /// The serials of the resources that a destroy has retained before it failed, and that no stack has had since.
-    given_up: BTreeSet<u64>,
+    /// The serials of the queues that deploys have retained, by the stacks and paths that have had no resource since.
+    retained: BTreeMap<(StackName, String), u64>,
     failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
@@ -340,7 +340,7 @@ impl Checker {
         self.known = known.into();
         self.note_imported(runs, &after);
         self.note_updated_imports(runs, &after, &changes);
-        self.note_given_up(runs, &after);
+        self.note_retained(runs, &after);
         self.has_used_cdk_storage |=
             runs.iter().any(|run| run.intent.options.use_cdk_bootstrap_assets == Some(true));
         self.early_outcomes.extend(early_outcomes);

@@ -6,7 +6,7 @@ use super::Checker;
 use super::view::View;
 use crate::app::{STACKS, StackName};
 use crate::aws::Account;
-use crate::aws::cloud::{Change, Operation};
+use crate::aws::cloud::{Change, Operation, QUEUE};
 use crate::run::{Command, Run};
 
 impl Checker {
@@ -138,18 +138,27 @@ impl Checker {
         }
     }
 
-    pub(super) fn note_given_up(&mut self, runs: &[Run], after: &View) {
-        let destroys = runs.iter().filter(|run| run.intent.command == Command::Destroy);
-        let half_destroyed: Vec<StackName> = destroys
-            .flat_map(|run| run.intent.stacks.iter().copied())
-            .filter(|stack| after.stack(*stack).has_record)
-            .collect();
+    /// Notes the queues that a successful deploy has taken out of their stacks and left in AWS. A stack that goes forgets them.
+    pub(super) fn note_retained(&mut self, runs: &[Run], after: &View) {
+        let is_deploy = matches!(runs, [run] if run.intent.command == Command::Deploy && run.has_succeeded());
 
-        for (id, resource) in &after.resources {
-            if STACKS.iter().any(|stack| after.stack(*stack).lists(id)) {
-                self.given_up.remove(&resource.serial);
-            } else if half_destroyed.iter().any(|stack| self.view.stack(*stack).lists(id)) {
-                self.given_up.insert(resource.serial);
+        for stack in STACKS {
+            let now = after.stack(stack);
+            let is_forgotten = !now.has_record || !is_deploy;
+            self.retained
+                .retain(|(owner, path), _| *owner != stack || !is_forgotten && !now.ids.contains_key(path));
+            if is_forgotten || !self.is_settled(stack) {
+                continue;
+            }
+
+            for (path, id) in &self.view.stack(stack).ids {
+                let Some(queue) = after.resources.get(id).filter(|resource| resource.type_name == QUEUE)
+                else {
+                    continue;
+                };
+                if !now.ids.contains_key(path) && !STACKS.iter().any(|other| after.stack(*other).lists(id)) {
+                    self.retained.insert((stack, path.clone()), queue.serial);
+                }
             }
         }
     }

@@ -137,12 +137,8 @@ impl Scene<'_> {
         None
     }
 
-    /// Whether a resource is a queue that still exists, unless a destroy has given it up, or another stack has left it in AWS and
-    /// taken its history along.
+    /// Whether a resource is a queue that still exists, unless another stack has left it in AWS and taken its history along.
     fn can_return(&self, run: &Run, was: &Resource) -> bool {
-        if self.checker.given_up.contains(&was.serial) {
-            return false;
-        }
         let Some((id, _)) = self.before.resources.iter().find(|(_, resource)| resource.serial == was.serial)
         else {
             return false;

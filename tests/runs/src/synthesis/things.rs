@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use crate::app::things::{CHOICES, FOREIGN, OUTSIDE, PREFIX, Thing, ThingKind, Things};
 use crate::aws::cloud::{PARAMETER, function_arn};
 use crate::aws::handlers::KEYED_HANDLER;
-use crate::aws::settings;
 use crate::aws::types::{self, INVALID, topic_arn};
+use crate::aws::{named_entries, settings};
 
 /// The property by which the checker tells a parameter that is a thing from one in a slot.
 pub const PARAMETER_MARK: (&str, &str) = ("DataType", "text");
@@ -166,6 +166,7 @@ fn properties(things: &Things, thing: &Thing) -> Value {
         InStack => {
             json!({ "Name": reference(things, &[Keyed], parent), "IPSetDescriptors": [{ "Value": setting }] })
         }
-        Keyed => json!({ "ServiceToken": function_arn(KEYED_HANDLER), "Key": fixed, "Setting": setting }),
+        Keyed => json!({ "ServiceToken": function_arn(KEYED_HANDLER), "Key": fixed, "Setting": setting,
+            named_entries::PROPERTY: own_name }),
     }
 }

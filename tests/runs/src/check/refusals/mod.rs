@@ -193,6 +193,7 @@ impl<'a> PlannedStacks<'a> {
                 queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
                     || is_guarded && self.scene.changes.iter().any(is_recovered)
                     || is_guarded && self.gives_up_queue_of_other_stack() && self.creates_queue()
+                    || is_guarded && self.has_retained_queue() && self.creates_queue()
                     || self.deletes_custom_resource_of_moved_queue()
             }
             "ApprovalRequired" if intent.command == Command::Adopt => {

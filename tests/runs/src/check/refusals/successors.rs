@@ -1,4 +1,4 @@
-//! Confirms that an app may get an empty queue in the place of one that another stack keeps.
+//! Confirms that an app may get an empty queue in the place of one that another stack keeps, or that it has retained.
 
 use super::PlannedStacks;
 use crate::app::{Kind, STACKS};
@@ -25,6 +25,18 @@ impl PlannedStacks<'_> {
             let mut others = STACKS.iter().filter(|name| !self.planned.contains_key(name));
 
             is_queue && !wanted.contains(id) && others.any(|name| before.stack(*name).lists(id))
+        })
+    }
+
+    /// Whether a stack of the run has left a queue in AWS that nobody has taken since.
+    pub(super) fn has_retained_queue(&self) -> bool {
+        let checker = self.scene.checker;
+
+        self.scene.before.resources.iter().any(|(id, resource)| {
+            let mut former_owners = checker.former_owners.get(&resource.serial).into_iter().flatten();
+            resource.type_name == QUEUE
+                && checker.is_of_nobody(id)
+                && former_owners.any(|owner| self.planned.contains_key(owner))
         })
     }
 

@@ -67,11 +67,6 @@ impl Ledger {
         self.entries.iter().filter(|(_, entry)| entry.owner == Some(stack)).map(|(id, _)| id).collect()
     }
 
-    /// Whether a stack has a thing that it is leaving in AWS.
-    pub fn has_retained(&self, stack: StackName) -> bool {
-        self.entries.values().any(|entry| entry.owner == Some(stack) && entry.is_named)
-    }
-
     /// Returns the id of the thing that has the name of one with these properties.
     pub(super) fn namesake(&self, type_name: &str, properties: &Value) -> Option<String> {
         let name = unique_name(type_name, properties)?;

@@ -5,6 +5,7 @@ mod bounds;
 mod failures;
 mod ledger;
 mod offers;
+mod repeats;
 mod report;
 mod template;
 mod undo;
@@ -78,6 +79,7 @@ impl Checker {
             ledger.note_named(report);
 
             ledger.check_ownership()?;
+            repeats::check(account, run, report)?;
             ledger.check_deletes(report)?;
             ledger.check_imports(report)?;
             is_explained |= ledger.check_failure(report)?;
