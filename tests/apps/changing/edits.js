@@ -90,6 +90,13 @@ module.exports = {
   "add-bucket-policy": on("reportsPolicy"),
   "remove-bucket-policy": off("reportsPolicy"),
 
+  // Security groups
+  "add-security-groups": on("groups"),
+  "remove-security-groups": off("groups"),
+  "add-outbound-range": edit((state) => (state.outboundRange = true), (state) => state.groups && !state.outboundRange),
+  "remove-outbound-range": off("outboundRange"),
+  "change-all-outbound": swap("allOutbound", true, undefined, (state) => state.groups),
+
   // Data and messages
   "add-index": on("index"),
   "remove-index": off("index"),

@@ -83,6 +83,7 @@ class Shop extends cdk.Stage {
     /** The constructs that hold data, by what they are for. */
     this.stores = {};
     this.addData(state, this.stacks.data);
+    if (state.groups) this.addSecurityGroups(state, this.stacks.data);
     this.addApi(state, this.stacks.api);
     this.addWeb(state, this.stacks.web);
     for (const role of Object.keys(this.stacks)) this.readSettings(role);
@@ -136,6 +137,17 @@ class Shop extends cdk.Stage {
       // CDK refuses to retain a bucket that it empties, except through an override.
       if (state.scratch === "retained") stores.scratch.node.defaultChild.addOverride("DeletionPolicy", "Retain");
     }
+  }
+
+  /** CDK writes a rule for an address range into its group, and makes one for another group a resource of its own. */
+  addSecurityGroups(state, stack) {
+    const { aws_ec2: ec2 } = cdk;
+    const vpcId = new ec2.CfnVPC(stack, "Network", { cidrBlock: "10.0.0.0/16" }).ref;
+    const vpc = ec2.Vpc.fromVpcAttributes(stack, "Vpc", { vpcId, availabilityZones: ["us-east-1a"] });
+
+    const clients = new ec2.SecurityGroup(stack, "Clients", { vpc, allowAllOutbound: Boolean(state.allOutbound) });
+    clients.connections.allowTo(new ec2.SecurityGroup(stack, "Database", { vpc }), ec2.Port.tcp(5432));
+    if (state.outboundRange && !state.allOutbound) clients.addEgressRule(ec2.Peer.ipv4("10.1.0.0/16"), ec2.Port.tcp(443));
   }
 
   addApi(state, stack) {

@@ -25,6 +25,8 @@ pub struct Team {
     markers: Markers,
     /// The resources that an undo or a rollback has retained. The next deploy takes them into use or lets go of them.
     leftovers: BTreeSet<Id>,
+    /// The addresses at which deploys and rollbacks have retained resources.
+    retained: BTreeSet<String>,
     /// What the commands for the current commit have printed.
     output: String,
     pub report: Report,
@@ -43,6 +45,7 @@ impl Team {
             deployed: Snapshot::default(),
             markers: Markers::default(),
             leftovers: BTreeSet::new(),
+            retained: BTreeSet::new(),
             output: String::new(),
             report: Report::default(),
         })
@@ -162,6 +165,8 @@ impl Team {
         self.markers.check_rollback(api, &half_deployed.picture, &after.names)?;
         faults.extend(live::check(api, &after.names, Some(commit), earlier).err());
         self.leftovers = restored::check_rollback(&self.account, &self.deployed, &mut after, commit)?;
+        let addresses = self.leftovers.iter().filter_map(|id| half_deployed.names.address(id));
+        self.retained.extend(addresses.map(ToString::to_string));
         self.deployed = after;
         Ok(faults)
     }
@@ -197,7 +202,10 @@ impl Team {
         arguments: Vec<String>,
         must_be_refused: bool,
     ) -> Result<Vec<String>> {
-        let at_risk = earlier.map(|earlier| data::at_risk(earlier, commit)).unwrap_or_default();
+        let mut at_risk = BTreeSet::new();
+        if let Some(earlier) = earlier {
+            at_risk = &data::at_risk(earlier, commit) | &data::recreated(earlier, commit, &self.retained);
+        }
         let goes_back = earlier.is_some_and(|earlier| goes_back(earlier, commit));
         let mut additions = Additions { arguments, approves_loss: false, goes_back };
         let was_refused = !self.attempt(way, commit, &additions)?;
@@ -228,6 +236,7 @@ impl Team {
             after.picture.resources.remove(retained);
             self.account.ignored.insert(retained.clone());
         }
+        self.retained.extend(plan.retained().map(str::to_owned));
         self.deployed = after;
         self.report.deploys += 1;
         Ok(faults)

@@ -27,6 +27,15 @@ pub fn at_risk(earlier: &Commit, commit: &Commit) -> BTreeSet<String> {
     risked.map(|(_, (_, store))| store.address.clone()).collect()
 }
 
+/// Returns the addresses at which a commit has a store again, while the one that was retained there still exists.
+pub fn recreated(earlier: &Commit, commit: &Commit, retained: &BTreeSet<String>) -> BTreeSet<String> {
+    let addresses = |commit: &Commit| -> BTreeSet<String> {
+        let stores = commit.stages.values().flat_map(|declared| declared.stores.values());
+        stores.map(|store| store.address.clone()).collect()
+    };
+    &(&addresses(commit) - &addresses(earlier)) & retained
+}
+
 /// The stores that have a marker, by their markers.
 #[derive(Default)]
 pub struct Markers(BTreeMap<String, (String, Id)>);

@@ -79,9 +79,10 @@ impl Plan {
         let is_in_stage = |address: &str| {
             address.split_once('-').is_some_and(|(stage, _)| name.contains(&format!("<{stage}-")))
         };
-        // A role can have policies in its own properties, and a deployment its stage.
+        // A role can have policies in its own properties, a security group rules, and a deployment its stage.
         let owners = [
             ("AWS::IAM::Policy", "AWS::IAM::Role"),
+            ("AWS::EC2::SecurityGroupEgress", "AWS::EC2::SecurityGroup"),
             ("AWS::ApiGateway::Stage", "AWS::ApiGateway::Deployment"),
         ];
         let has_type =

@@ -6,6 +6,7 @@ mod api_gateway;
 mod lambda;
 mod management;
 mod messaging;
+mod network;
 mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,7 @@ pub fn id_of(r#type: &str, physical_id: &str) -> Option<Id> {
         "AWS::ApiGateway::RestApi"
         | "AWS::CloudWatch::Alarm"
         | "AWS::DynamoDB::Table"
+        | "AWS::EC2::SecurityGroup"
         | "AWS::IAM::Role"
         | "AWS::Lambda::Alias"
         | "AWS::Lambda::EventSourceMapping"
@@ -82,7 +84,9 @@ pub struct Picture {
 impl Picture {
     pub fn take(api: &Api, ignored: &Ignored) -> Result<Self> {
         let mut survey = Survey { api, ignored, found: Self::default() };
-        for add in [api_gateway::add, lambda::add, management::add, messaging::add, storage::add] {
+        for add in
+            [api_gateway::add, lambda::add, management::add, messaging::add, network::add, storage::add]
+        {
             add(&mut survey)?;
         }
         Ok(survey.found)
