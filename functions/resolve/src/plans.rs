@@ -12,8 +12,8 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::digest_of_records;
 use cdkd_core::run::expiring_moves;
 use cdkd_core::run::plan::{
-    FoundStack, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers, mark_recreated,
-    qualified_names,
+    FoundStack, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers, mark_held_by_leftovers,
+    mark_recreated, qualified_names,
 };
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::run::{Run, StackRef};
@@ -66,6 +66,7 @@ async fn plan_stacks<'c>(
     expiring_moves::inherit(&mut stacks, &moves.decided);
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
+    mark_held_by_leftovers(&mut stacks);
     let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
     let planned_stacks = planned_stacks(&stacks)?;
     let retired =

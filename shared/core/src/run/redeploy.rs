@@ -118,6 +118,7 @@ impl UnplannedStack {
             None => SparedLeftovers::default(),
         };
         spared.add_those_without_consent(&plan.deletes, &self.allowed_leftovers);
+        spared.add_held(plan, &self.held_by_leftovers);
 
         let warnings = plan.warnings_of_leftovers(&spared);
         plan.warnings.extend(warnings);

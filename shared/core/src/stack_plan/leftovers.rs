@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::companions::works_on;
+use super::provenance::fingerprint;
 use super::restoration::{Restoration, identity_of};
 use super::{Operation, Plan, Step};
 use crate::address::ResourceAddress;
@@ -26,6 +27,8 @@ pub struct SparedLeftovers {
     postponed: BTreeSet<String>,
     /// These leave the record, and stay in AWS.
     given_up: BTreeSet<String>,
+    /// Leftovers of other stacks hold these. If the run replaces one, it stays on record with all whose deletes wait for it.
+    held: BTreeSet<String>,
 }
 
 impl SparedLeftovers {
@@ -91,16 +94,45 @@ impl SparedLeftovers {
         self.postponed.extend(steps.map(key_of));
     }
 
+    /// Also spares the resources with one of the `fingerprints`, and those that wait for them.
+    pub fn add_held(&mut self, plan: &Plan, fingerprints: &BTreeSet<String>) {
+        if fingerprints.is_empty() {
+            return;
+        }
+        let is_held = |state: &ResourceState| fingerprints.contains(&fingerprint(state));
+
+        let spared =
+            with_waiting(&plan.deletes, |step, state| step.operation == Operation::Delete && is_held(state));
+        let steps = plan
+            .deletes
+            .iter()
+            .filter(|step| step.operation == Operation::Delete && spared.contains(&step.id));
+        self.postponed.extend(steps.map(key_of));
+
+        let replaced =
+            plan.applies.iter().filter(|step| step.may_replace || step.operation == Operation::Replace);
+        self.held.extend(replaced.filter(|step| step.before.as_ref().is_some_and(is_held)).map(key_of));
+    }
+
+    /// Whether the resource that a step replaces stays, because a leftover of another stack holds it.
+    pub fn is_held(&self, step: &Step) -> bool {
+        self.held.contains(&key_of(step))
+    }
+
     /// Takes the postponed deletes out of the steps of a clean-up, and lets the steps retain what is given up.
     pub fn apply(&self, deletes: &mut Vec<Step>) {
         if *self == Self::default() {
             return;
         }
 
-        let postponed: Vec<ResourceAddress> = deletes
-            .extract_if(.., |step| self.postponed.contains(&key_of(step)))
-            .map(|step| step.id)
-            .collect();
+        let held = with_waiting(deletes, |step, _| step.operation == Operation::Delete && self.is_held(step));
+        let is_postponed = |step: &mut Step| {
+            self.postponed.contains(&key_of(step))
+                || step.operation == Operation::Delete && held.contains(&step.id)
+        };
+
+        let postponed: Vec<ResourceAddress> =
+            deletes.extract_if(.., is_postponed).map(|step| step.id).collect();
         for step in deletes {
             step.needs.retain(|need| !postponed.contains(need));
 
@@ -160,6 +192,13 @@ impl Plan {
             } else {
                 warnings.push(format!("{left} may be in use by a leftover, so its delete stays pending too"));
             }
+        }
+
+        for step in self.applies.iter().filter(|step| spared.is_held(step)) {
+            warnings.push(format!(
+                "a leftover of another stack may use `{}`, so the old resource stays if it is replaced",
+                step.address
+            ));
         }
         warnings
     }

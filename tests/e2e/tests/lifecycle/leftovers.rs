@@ -233,6 +233,45 @@ fn a_producer_keeps_what_a_leftover_imports_and_deploys() {
 }
 
 #[test]
+fn a_producer_replaces_what_a_leftover_imports_and_keeps_the_old_resource() {
+    let world = world();
+    let handler = Handler::new(&world, "holds-a-replaced-import", |event| {
+        let status = if event["RequestType"] == "Delete" { "FAILED" } else { "SUCCESS" };
+        Some(success(event, "old-hook", &json!({ "Status": status, "Reason": "never" })))
+    });
+    let app = |queue_name: &str, has_hook: bool| {
+        let producer = json!({
+            "Resources": { "Jobs": resource(QUEUE, &json!({ "QueueName": queue_name })) },
+            "Outputs": { "Url": { "Value": { "Ref": "Jobs" }, "Export": { "Name": "replaced-jobs" } } },
+        });
+        let url = json!({ "Fn::ImportValue": "replaced-jobs" });
+        let mut consumer = json!({ "P": setting(&url) });
+        if has_hook {
+            consumer["Hook"] =
+                resource("Custom::Hook", &json!({ "ServiceToken": handler.token, "Queue": url }));
+        }
+        App::from(Stack::new("ReplacedFrom", &producer))
+            .stack(Stack::with("HoldingOld", &consumer).after(&["ReplacedFrom"]))
+    };
+    world.deploy(app("held-first", true));
+    let first = world.physical_id("ReplacedFrom", "Jobs");
+    world.try_deploy(app("held-first", false)).refused("ProvisioningFailed");
+
+    assert_eq!(world.deploy(app("held-second", false)).word(), "deployed");
+    let second = world.physical_id("ReplacedFrom", "Jobs");
+    assert_eq!(world.held("HoldingOld"), second);
+
+    // The leftover has never had the second queue.
+    world.deploy(app("held-third", false));
+    assert!(world.queue_lives(&first) && !world.queue_lives(&second));
+
+    let forget = json!({ "redeploy": true, "stacks": ["HoldingOld"], "forget": ["old-hook"] });
+    world.run("cdkd-deploy", &forget).output();
+    world.deploy(app("held-third", false));
+    assert!(!world.queue_lives(&first));
+}
+
+#[test]
 fn the_release_of_a_leftover_changes_no_other_resource() {
     let world = world();
     refuse_failing_ends(&world.aws).unwrap();

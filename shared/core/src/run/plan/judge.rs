@@ -226,6 +226,7 @@ impl Judge<'_> {
             warnings,
             recreate: deployment.stack.recreate.clone(),
             allowed_leftovers: deployment.stack.allowed_leftovers.clone(),
+            held_by_leftovers: deployment.stack.held_by_leftovers.clone(),
             retire: deployment.stack.retire.clone(),
             bound: Bound::of(&plan.guards, stack.plan()),
             permissions: ReviewedPermissions::of(&plan.guards, stack),

@@ -59,7 +59,8 @@ fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> Remove
     };
     // A step may have taken the resource of a pending delete into use again.
     let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_waiting(step));
-    let steps = plan.applies.iter().filter(is_waiting).chain(deletes);
+    let replaced = plan.applies.iter().filter(is_waiting).filter(|step| !plan.spared_leftovers.is_held(step));
+    let steps = replaced.chain(deletes);
     RemovedResources::of_steps(steps.filter(|step| counts(step)), record)
 }
 

@@ -68,6 +68,9 @@ pub struct PreparedStack {
     /// The ids of the leftovers whose deletes the input allows.
     #[serde(default, rename = "allowedLeftovers", skip_serializing_if = "Vec::is_empty")]
     pub allowed_leftovers: Vec<ResourceAddress>,
+    /// The fingerprints of the resources that stay, because leftovers of other stacks hold them.
+    #[serde(default, rename = "heldByLeftovers", skip_serializing_if = "BTreeSet::is_empty")]
+    pub held_by_leftovers: BTreeSet<String>,
     /// The exports that are retired, each with the stacks that import it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,

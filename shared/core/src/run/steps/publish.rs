@@ -179,7 +179,7 @@ impl Evaluation {
 }
 
 /// Returns these ids, those of the nested stacks around them, and those of all that they were built on.
-fn with_sources(
+pub(crate) fn with_sources(
     record: &Record,
     ids: impl IntoIterator<Item = ResourceAddress>,
 ) -> BTreeSet<ResourceAddress> {

@@ -100,6 +100,8 @@ pub struct UnplannedStack {
     pub recreate: Vec<ResourceAddress>,
     /// The ids of the leftovers whose deletes the input allows, although they [need a consent](stack_plan::leftovers::needs_consent).
     pub allowed_leftovers: Vec<ResourceAddress>,
+    /// The fingerprints of the resources that stay, because leftovers of other stacks hold them.
+    pub held_by_leftovers: BTreeSet<String>,
     /// Whether the run is only to forget resources.
     pub only_forgets: bool,
     /// The exports to retire, or to keep retired, each with the stacks that import it.
@@ -147,6 +149,7 @@ impl UnplannedStack {
             existing: IndexMap::new(),
             recreate: Vec::new(),
             allowed_leftovers: Vec::new(),
+            held_by_leftovers: BTreeSet::new(),
             only_forgets: false,
             retire: BTreeMap::new(),
             begun_at: Timestamp::EPOCH,
