@@ -66,12 +66,18 @@ fn check_closed_group(world: &World, stack: &str) {
     assert_eq!(deploy(&[], true), [SEPARATE]);
     assert_eq!(deploy(&[EVERYWHERE], false), [EVERYWHERE]);
 
-    // Without any rule, the template still means that the group is open.
-    assert_eq!(deploy(&[], false), [EVERYWHERE]);
-    assert_eq!(deploy(&[EVERYWHERE], false), [EVERYWHERE]);
     assert_eq!(deploy(&[], true), [SEPARATE]);
     assert_eq!(deploy(&[EVERYWHERE], true), [EVERYWHERE, SEPARATE]);
     assert_eq!(deploy(&[], true), [SEPARATE]);
+}
+
+/// CDK makes a resource of each rule for `disableInlineRules`.
+fn with_separate_default_rule() -> Value {
+    let mut resources = resources(&[], false);
+    let mut separate = rule(EVERYWHERE);
+    separate["GroupId"] = json!({ "Fn::GetAtt": ["Group", "GroupId"] });
+    resources["Separate"] = resource("AWS::EC2::SecurityGroupEgress", &separate);
+    resources
 }
 
 fn check_open_group(world: &World, stack: &str) {
@@ -105,6 +111,21 @@ fn cloud_control_opens_a_group_no_further_than_direct_calls_do() {
     let world = world_of_cloud_control();
     check_closed_group(&world, "ClosedByCloudControl");
     check_open_group(&world, "OpenByCloudControl");
+}
+
+#[test]
+fn a_rule_that_moves_between_its_group_and_a_resource_of_its_own_stays() {
+    let world = world();
+    let inline = || resources(&[EVERYWHERE], false);
+    world.deploy(Stack::with("MovingRule", &inline()));
+
+    check_rolled_back(&roll_back(&world, "MovingRule", with_separate_default_rule()), "MovingRule");
+    assert_eq!(destinations(&world, "MovingRule"), [EVERYWHERE]);
+
+    for resources in [with_separate_default_rule(), inline()] {
+        world.deploy(Stack::with("MovingRule", &resources));
+        assert_eq!(destinations(&world, "MovingRule"), [EVERYWHERE]);
+    }
 }
 
 #[test]

@@ -230,7 +230,7 @@ impl Engine<'_> {
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
 
-        if Box::pin(self.would_empty_what_stays(recorded)).await? {
+        if self.is_inline_rule_too(state) || Box::pin(self.would_empty_what_stays(recorded)).await? {
             return Ok(self.change(request.then).await?.did(Work::Note));
         }
 

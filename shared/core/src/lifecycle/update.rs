@@ -170,8 +170,7 @@ impl Engine<'_> {
         let mut state = state.clone();
         self.share_embedded(&mut sent, &mut state, &mut after).await?;
 
-        let mut patch = sent.patch(&state);
-        Box::pin(self.keep_default_rules(&sent, &state, &mut patch)).await?;
+        let patch = sent.patch(&state);
         Box::pin(self.route_update(&Update { target: &sent, state: &state, after, patch })).await
     }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Operation, Step};
 use crate::resource_types::{Grant, facts};
-use crate::services::{EGRESS, is_default_rule, matches_no_traffic, outbound_rules};
+use crate::services::{EGRESS, matches_no_traffic, outbound_rules};
 use crate::state::Record;
 
 /// Returns a warning for each group that loses the last outbound rule of its template. `goes_back` says that the run is a rollback.
@@ -36,14 +36,12 @@ fn loses_last_rule(step: &Step) -> bool {
 
     is_group
         && step.operation == Operation::Update
-        && restricts_traffic(before.properties())
+        && lets_traffic_out(before.properties())
         && outbound_rules(&step.desired).is_empty()
 }
 
-/// Whether a group has rules that let some traffic out, and none that lets out all. That one would stay.
-fn restricts_traffic(group: &Value) -> bool {
-    let rules = outbound_rules(group);
-    rules.iter().any(|rule| !matches_no_traffic(rule)) && !rules.iter().any(is_default_rule)
+fn lets_traffic_out(group: &Value) -> bool {
+    outbound_rules(group).iter().any(|rule| !matches_no_traffic(rule))
 }
 
 /// Whether an outbound rule of the group is a resource of its own. A new group would then lose its default rule too.

@@ -178,11 +178,13 @@ types:
     properties:
       GroupDescription: *words
       GroupName: *names
-      SecurityGroupEgress: &rules
-        - - {IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: 10.1.0.0/16, Description: first}
-          - {IpProtocol: udp, FromPort: 53, ToPort: 53, CidrIp: 10.2.0.0/16}
-        - - {IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: 10.1.0.0/16}
-          - {IpProtocol: tcp, FromPort: 443, ToPort: 443, CidrIpv6: "::/0", Description: second}
+      SecurityGroupEgress:
+        values: &rules
+          - - {IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: 10.1.0.0/16, Description: first}
+            - {IpProtocol: udp, FromPort: 53, ToPort: 53, CidrIp: 10.2.0.0/16}
+          - - {IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: 10.1.0.0/16}
+            - {IpProtocol: tcp, FromPort: 443, ToPort: 443, CidrIpv6: "::/0", Description: second}
+        stays: only a new group gets the default rule, as the reference of CloudFormation says; `outbound_rules.rs` tests the removal
       SecurityGroupIngress: *rules
       Tags: *tags
       VpcId: [{Ref: VpcA}, {Ref: VpcB}]
