@@ -124,6 +124,15 @@ fn a_deployment_gives_the_stage_of_another_stack_back() {
     }
     world.destroy("StageGuest");
     assert_eq!(served(), first);
+
+    // No record tells of a stage that CloudFormation or another tool has made.
+    let retain_all = json!({ "stacks": ["StageOwner"], "retain": ["Api", "First", "Stage"] });
+    world.run("cdkd-destroy", &retain_all).output();
+    for id in ["Fourth", "Fifth"] {
+        world.deploy(Stack::with("StageGuest", &guest(id)));
+    }
+    world.destroy("StageGuest");
+    assert_eq!(served(), first);
 }
 
 #[test]

@@ -21,6 +21,8 @@ use crate::state::{Record, ResourceState};
 const DEPLOYMENT_ID: &str = "DeploymentId";
 /// The property with which a deployment names its stage.
 const STAGE_NAME: &str = "StageName";
+/// The key under which a deployment passes on to its successors from which deployment the stack has taken the stage.
+const INHERITED: &str = "inherited";
 
 /// Returns the type and the identifier of the stage that the create of a resource takes.
 pub(super) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
@@ -52,15 +54,27 @@ fn declared_deployment<'r>(
     states.find(is_stage)?.properties().get(DEPLOYMENT_ID).cloned()
 }
 
+/// Returns the id of the deployment from which a deployment or one of its predecessors has taken its stage.
+fn first_served(deployment: &ResourceState) -> Option<Value> {
+    let found = deployment.found_values().shift_remove(STAGE_NAME)?;
+    Some(found.get(INHERITED).unwrap_or(&found).clone())
+}
+
 impl Engine<'_> {
-    /// Notes which deployment the stage of a new one serves so far, if that is not one of this stack's own.
+    /// Notes which deployment the stage of a new one has served before this stack took it.
     pub(super) async fn note_served_deployment(&self, new: &mut ResourceState) -> Result<()> {
         let Some(served) = self.served_deployment(new).await? else { return Ok(()) };
 
-        let mut own = all_recorded(&self.record());
-        own.retain(|recorded| served_stage(&recorded.state) == served_stage(new));
-        if own.iter().all(|recorded| self.deployment_id(&recorded.state) != served) {
-            new.set_found_values(Map::from_iter([(STAGE_NAME.to_owned(), served)]));
+        let mut own = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
+        let predecessor =
+            own.find(|state| served_stage(state) == served_stage(new) && self.deployment_id(state) == served);
+        let found = match predecessor {
+            Some(predecessor) => first_served(&predecessor).map(|id| json!({ INHERITED: id })),
+            None => Some(served),
+        };
+
+        if let Some(found) = found {
+            new.set_found_values(Map::from_iter([(STAGE_NAME.to_owned(), found)]));
         }
         Ok(())
     }
@@ -142,7 +156,7 @@ impl Engine<'_> {
         leaving: &ResourceState,
         returning: Option<&ResourceState>,
     ) -> Result<Option<Value>> {
-        let earlier = leaving.found_values().shift_remove(STAGE_NAME);
+        let earlier = leaving.found_values().shift_remove(STAGE_NAME).filter(Value::is_string);
         if let Some(earlier) = self.first_existing(leaving, earlier).await? {
             return Ok(Some(earlier));
         }
@@ -159,7 +173,7 @@ impl Engine<'_> {
         own.retain(|recorded| !recorded.is_pending && !self.is_doomed(recorded));
         let declared = declared_deployment(own.iter().map(|recorded| &recorded.state), leaving);
         let elsewhere = self.deployments_elsewhere(leaving).await?;
-        self.first_existing(leaving, declared.into_iter().chain(elsewhere)).await
+        self.first_existing(leaving, declared.into_iter().chain(elsewhere).chain(first_served(leaving))).await
     }
 
     /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.

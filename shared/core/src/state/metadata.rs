@@ -54,7 +54,8 @@ pub(crate) struct OwnMetadata {
     /// The nonce of the run that has done that.
     pub respelled_by: Field<String>,
     /// By property, what AWS had before a template set it, unless a reset leads there. For an API deployment, `StageName` has the id of the
-    /// deployment from which it has taken that stage, if the stack does not have that one. An undo returns to these values.
+    /// deployment from which it has taken that stage, if the stack does not have that one, and its successors have `{inherited}`
+    /// with that id. An undo returns to these values.
     pub found_values: Field<Object>,
     /// The create has not ended.
     pub unfinished: Field<bool>,
