@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::resources::resource;
 use super::runs::{check_rolled_back, roll_back};
-use crate::command::run;
+use crate::command::{folder, run, text};
 use crate::restored::{has_marker, mark, queue, retained};
 
 fn bucket(stack: &str, name: &str, value: &str) -> Stack {
@@ -101,6 +101,20 @@ fn a_bucket_whose_delete_was_refused_stays_until_a_deploy_names_it() {
 
     world.deploy_with(without_bucket("2"), json!({ "allowDataLoss": ["StillUsed.Files"] })).output();
     assert!(!api.bucket_exists("still-used").unwrap());
+}
+
+#[test]
+fn the_first_plan_after_a_refused_delete_can_be_deployed() {
+    let world = world();
+    let api = world.aws.api();
+    replace_full_bucket(&world, "PlannedAfter", ["planned-after-old", "planned-after-new"]);
+
+    let app = folder(&world, "planned-after", &bucket("PlannedAfter", "planned-after-new", "2").into());
+    let shown = run(api, &["plan", text(&app)]).shows("--plan");
+    let id = shown.rsplit("--plan").next().unwrap().trim().split(['`', ' ', '\n']).next().unwrap();
+
+    run(api, &["deploy", "--plan", id, "--yes"]).shows("deployed");
+    assert_eq!(world.held("PlannedAfter"), "2");
 }
 
 #[test]

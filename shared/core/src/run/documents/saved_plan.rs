@@ -183,7 +183,25 @@ pub(super) fn digest(mut value: Value) -> Digest {
 
 /// Returns the digest of a stack's records. It has to be taken before any resource is moved.
 pub fn digest_of_records(stack: &UnplannedStack) -> Digest {
-    digest(stack.records().map(|(path, record)| (path, record.content())).collect())
+    digest(stack.records().map(|(path, record)| (path, without_doubts(record.content()))).collect())
+}
+
+/// A run confirms [doubtful](crate::state::ResourceState::is_doubtful) resources before it plans, and a dry run does not. A resource
+/// that turns out to be gone still changes the record.
+fn without_doubts(mut record: Value) -> Value {
+    for field in ["resources", "pendingDeletes"] {
+        let states: Vec<&mut Value> = match record.get_mut(field) {
+            Some(Value::Object(by_address)) => by_address.values_mut().collect(),
+            Some(Value::Array(list)) => list.iter_mut().collect(),
+            _ => Vec::new(),
+        };
+
+        for own in states.into_iter().filter_map(|state| state.pointer_mut("/metadata/cdkd")?.as_object_mut())
+        {
+            own.shift_remove("doubtful");
+        }
+    }
+    record
 }
 
 impl Basis {
