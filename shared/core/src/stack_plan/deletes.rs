@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use super::leftovers::needs_consent;
 use super::validation::{check_missing_stack, place};
 use super::{Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, nested, weights};
 use crate::address::{ResourceAddress, StackPath};
@@ -13,6 +14,7 @@ use crate::error::Result;
 use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::{Subject, choose, schema_of};
 use crate::resource_types::facts;
+use crate::schedule::reachable;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
 use crate::state::{Record, ResourceState};
@@ -91,6 +93,7 @@ pub(super) fn deletes_but(
     if dependencies_first(&needs).is_err() {
         needs = nested::before_delete(record, &gone, false);
     }
+    put_custom_leftovers_last(&mut needs, &gone);
     let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
     let weights = weights(&needs, &order, |_| 1);
 
@@ -148,6 +151,24 @@ pub(super) fn deletes_but(
 
     companions::spare_what_stays(&mut steps);
     Ok(steps)
+}
+
+/// Lets the leftovers of custom resources wait for the other custom resources. The handler of a leftover may delete what another one has
+/// made since, and the delete of that one would then fail for ever.
+fn put_custom_leftovers_last(
+    needs: &mut IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
+) {
+    let custom = gone.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
+    let (leftovers, others): (Vec<_>, Vec<_>) = custom.partition(|(_, (_, state))| needs_consent(state));
+
+    for (leftover, _) in leftovers {
+        let built_on = reachable([leftover.clone()], |id| needs.get(id).cloned().unwrap_or_default());
+
+        for (other, _) in others.iter().filter(|(other, _)| !built_on.contains(*other)) {
+            needs.entry((*other).clone()).or_default().push(leftover.clone());
+        }
+    }
 }
 
 /// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::companions::works_on;
+use super::ownership::Remnant;
 use super::provenance::fingerprint;
 use super::restoration::{Restoration, identity_of};
 use super::{Operation, Plan, Step};
@@ -15,6 +16,7 @@ use crate::name::RecordKey;
 use crate::resource_types::is_stateless;
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
+use crate::schema::is_custom;
 use crate::state::{Record, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::text::quoted;
@@ -212,11 +214,13 @@ pub fn needs_consent(state: &ResourceState) -> bool {
 
 /// Says how to get rid of a leftover that [needs a consent](needs_consent).
 pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
-    format!(
-        "to leave it in AWS, run `{}`; to try its delete again, deploy with `--allow-data-loss {}.{address}`",
-        release_command(key, state),
-        key.stack
-    )
+    let release = format!("to leave it in AWS, run `{}`", release_command(key, state));
+
+    // The delete for a failed create would probably hit what the corrected one has made.
+    if is_custom(state.type_name()) && Remnant::of(state).is_some() {
+        return release;
+    }
+    format!("{release}; to try its delete again, deploy with `--allow-data-loss {}.{address}`", key.stack)
 }
 
 /// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.

@@ -71,7 +71,7 @@ fn the_corrected_app_deploys_although_a_handler_refuses_to_delete_its_failed_cre
     world.try_deploy(app("wrong")).refused("ProvisioningFailed");
     handler.take();
     for _ in 0..2 {
-        world.deploy(app("right"));
+        assert!(!world.deploy(app("right")).says("--allow-data-loss"));
     }
     assert_eq!(handler.take(), ["Create"]);
     run(world.aws.api(), &["status"]).shows("Hook");
@@ -79,8 +79,9 @@ fn the_corrected_app_deploys_although_a_handler_refuses_to_delete_its_failed_cre
     world.deploy_with(app("right"), json!({ "allowDataLoss": ["Hook"] })).output();
     assert_eq!(handler.take(), ["Delete wrong"]);
 
+    // The old delete could otherwise take away what that of the live resource needs.
     world.destroy("Corrected");
-    assert!(handler.take().contains(&"Delete wrong".to_owned()));
+    assert_eq!(handler.take(), ["Delete right", "Delete wrong"]);
 }
 
 #[test]
