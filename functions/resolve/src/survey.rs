@@ -10,7 +10,8 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::scan::Scan;
 use cdkd_core::run::plan::{
-    DoomedResource, ExternalState, Paths, Prediction, RunPlan, Timing, Verdict, judge,
+    DoomedResource, ExternalState, Paths, Prediction, RunPlan, SharedWithCloudFormation, Timing, Verdict,
+    judge,
 };
 use cdkd_core::run::steps::alarm_monitoring::AlarmProblem;
 use cdkd_core::run::steps::rules::review_request;
@@ -29,7 +30,7 @@ pub(crate) struct Survey<'v> {
     importers: BTreeMap<RecordKey, Result<Scan>>,
     partners: BTreeMap<RecordKey, Record>,
     producers: Vec<(Record, Paths)>,
-    in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
+    in_cloudformation: BTreeMap<RecordKey, SharedWithCloudFormation>,
     predictions: Vec<Prediction>,
     not_imported: Vec<RecordKey>,
     alarm: Option<Result<AlarmProblem>>,
@@ -140,19 +141,21 @@ impl<'v> Survey<'v> {
     }
 }
 
-/// Returns one of the resources that CloudFormation has. That is so after a release or an adoption that was interrupted.
+/// Returns one of the resources that CloudFormation has. It may have imported a store into any stack. It has other resources only after a
+/// release or an adoption that was interrupted.
 async fn in_cloudformation(
     invocation: &Invocation,
     key: &RecordKey,
     resources: &[DoomedResource],
-) -> Result<Option<DoomedResource>> {
+) -> Result<Option<SharedWithCloudFormation>> {
     let cloudformation = &invocation.cloudformation;
-    if !cloudformation.has_resources(&key.region, key.stack.as_str()).await? {
-        return Ok(None);
-    }
-    for resource in resources {
-        if cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?.is_some() {
-            return Ok(Some(resource.clone()));
+    let has_namesake = cloudformation.has_resources(&key.region, key.stack.as_str()).await?;
+
+    for resource in resources.iter().filter(|resource| has_namesake || resource.is_store) {
+        if let Some(owner) =
+            cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?
+        {
+            return Ok(Some(SharedWithCloudFormation { physical_id: resource.physical_id.clone(), owner }));
         }
     }
     Ok(None)

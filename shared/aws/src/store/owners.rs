@@ -6,7 +6,8 @@ use cdkd_core::schema::is_expanded;
 use cdkd_core::stack_plan::Recorded;
 use cdkd_core::stack_plan::identity::kind_of;
 use cdkd_core::state::ResourceState;
-use cdkd_core::template::Resources as _;
+use cdkd_core::template::{DeletionPolicy, Resources as _};
+use cdkd_core::text::quoted;
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
@@ -43,14 +44,8 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
     if wanted.is_empty() {
         return Ok(());
     }
-    for one in wanted {
-        let region = &one.key.region;
-        let id = &one.physical_id;
-        if let Some(owner) = invocation.cloudformation.owner(region, &one.type_name, id).await? {
-            let hint = format!("take over the whole stack with `cdkdctl adopt {owner}`");
-            return Err(belongs(one, &format!("the stack `{owner}` of CloudFormation"), &hint));
-        }
-    }
+    check_not_in_cloudformation(invocation, wanted).await?;
+
     let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
     let keys = invocation.estate.list().await?.into_keys();
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
@@ -80,8 +75,49 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
                 return Err(belongs(one, &format!("{key}, as `{logical_id}`"), &hint));
             }
         }
+
+        // The other stack still has to delete these.
+        for (logical_id, state) in
+            loaded.record.pending_resources().filter(|(_, state)| is_to_be_deleted(state))
+        {
+            let is_it = |one: &&Wanted| {
+                key.stack.root() != one.key.stack.root()
+                    && key.region == one.key.region
+                    && !is_expanded(&one.type_name)
+                    && kind_of(state.type_name()) == kind_of(&one.type_name)
+                    && *state.id() == one.physical_id
+            };
+            if let Some(one) = wanted.iter().find(is_it) {
+                let hint = format!(
+                    "let cdkd forget it first: `cdkdctl release {} --resource {}`",
+                    key.stack.root(),
+                    quoted(state.id())
+                );
+                return Err(belongs(one, &format!("{key}, as a leftover of `{logical_id}`"), &hint));
+            }
+        }
     }
     Ok(())
+}
+
+/// Refuses those of some resources that belong to a stack of CloudFormation.
+///
+/// # Errors
+/// Returns `CannotAdopt` with the owner, or the error of a read.
+pub async fn check_not_in_cloudformation(invocation: &Invocation, wanted: &[Wanted]) -> Result<()> {
+    for one in wanted {
+        let owner =
+            invocation.cloudformation.owner(&one.key.region, &one.type_name, &one.physical_id).await?;
+        if let Some(owner) = owner {
+            let hint = format!("take over the whole stack with `cdkdctl adopt {owner}`");
+            return Err(belongs(one, &format!("the stack `{owner}` of CloudFormation"), &hint));
+        }
+    }
+    Ok(())
+}
+
+fn is_to_be_deleted(pending: &ResourceState) -> bool {
+    pending.destination().is_none() && pending.deletion_policy() != Some(DeletionPolicy::Retain)
 }
 
 fn belongs(wanted: &Wanted, owner: &str, hint: &str) -> Error {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Action, Deployment, DoomedResource, Paths, RunPlan, StackPlan, Work};
+use super::{Action, Deployment, DoomedResource, Paths, RunPlan, SharedWithCloudFormation, StackPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind, Extract};
@@ -68,7 +68,7 @@ pub struct ExternalState<'s> {
     /// The records of the producers that could be read, with their construct paths.
     pub producers: &'s [(Record, Paths)],
     /// For each stack, one of its doomed resources that CloudFormation has.
-    pub in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
+    pub in_cloudformation: BTreeMap<RecordKey, SharedWithCloudFormation>,
     pub predictions: &'s [Prediction],
     /// The stacks that are to be handed over, and that CloudFormation has not imported.
     pub not_imported: &'s [RecordKey],

@@ -45,7 +45,7 @@ pub use self::guards::{ApprovedPlan, Guards};
 pub use self::held_by_leftovers::mark_held_by_leftovers;
 pub use self::judge::{Refusal, Verdict, judge, judge_owners};
 pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
-pub use self::owners::DoomedResource;
+pub use self::owners::{DoomedResource, SharedWithCloudFormation};
 pub use self::planner::RunPlanner;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
 pub(crate) use self::successors::FormerProducers;

@@ -3,12 +3,14 @@
 use super::{Action, ExternalState, RunPlan, StackPlan, StackReason};
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::resource_types::holds_data;
+use crate::resource_types::{holds_data, holds_data_of_app};
+use crate::stack_plan::leftovers::needs_consent;
 use crate::stack_plan::losses::destroys_data;
 use crate::stack_plan::{Operation, Recorded, Step};
 use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::template::Resources as _;
+use crate::text::quoted;
 
 /// For how many resources of a stack CloudFormation is asked whether it has them.
 const SAMPLED: usize = 10;
@@ -18,25 +20,42 @@ const SAMPLED: usize = 10;
 pub struct DoomedResource {
     pub type_name: ResourceType,
     pub physical_id: PhysicalId,
+    /// Whether the app keeps data in it. Any stack of CloudFormation may have imported such a resource.
+    pub is_store: bool,
+}
+
+/// A resource that a plan deletes, and the stack of CloudFormation that has it too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedWithCloudFormation {
+    pub physical_id: PhysicalId,
+    pub owner: String,
 }
 
 impl StackPlan {
-    /// Returns some of the resources that the plan deletes, if it removes the stack or loses data. Those with data come first.
+    /// Returns some of the resources that the plan deletes, if it removes the stack or loses data. Leftovers come first, and then
+    /// those with data.
     pub(super) fn doomed(&self) -> Vec<DoomedResource> {
         let deletes = |step: &&Step| {
             matches!(step.operation, Operation::Delete | Operation::Replace)
                 && !step.retains()
                 && step.type_name != NESTED
         };
-        let mut steps: Vec<&Step> =
-            self.plan().steps().filter(deletes).filter(|step| step.id == step.address).collect();
+        let is_leftover = |step: &Step| step.before.as_ref().is_some_and(needs_consent);
+        let mut steps: Vec<&Step> = self.plan().steps().filter(deletes).collect();
+        steps.retain(|step| step.id == step.address || is_leftover(step));
         if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
             return Vec::new();
         }
-        steps.sort_by_key(|step| !destroys_data(step));
+        steps.sort_by_key(|step| (!is_leftover(step), !destroys_data(step)));
+
         let doomed = |step: &Step| {
-            let physical_id = Recorded(self.record()).reference(&step.address).as_plain()?.to_owned();
-            Some(DoomedResource { type_name: step.type_name.clone(), physical_id: physical_id.into() })
+            let physical_id = if step.id == step.address {
+                Recorded(self.record()).reference(&step.address).as_plain()?.to_owned().into()
+            } else {
+                step.identifier.clone()?
+            };
+            let is_store = holds_data_of_app(&step.type_name);
+            Some(DoomedResource { type_name: step.type_name.clone(), physical_id, is_store })
         };
         steps.into_iter().filter_map(doomed).take(SAMPLED).collect()
     }
@@ -84,12 +103,20 @@ impl RunPlan<'_> {
     }
 }
 
-fn of_cloudformation(key: &RecordKey, resource: &DoomedResource) -> Error {
+fn of_cloudformation(key: &RecordKey, shared: &SharedWithCloudFormation) -> Error {
+    let SharedWithCloudFormation { physical_id, owner } = shared;
     let name = &key.stack;
-    let message =
-        format!("{key} cannot delete `{}`, because CloudFormation has it too", resource.physical_id);
-    let hint =
-        format!("finish what was interrupted: run `cdkdctl release {name}` or `cdkdctl adopt {name}` again");
+
+    let message = format!("{key} cannot delete `{physical_id}`, because CloudFormation has it too");
+    let hint = if owner == name.as_str() {
+        format!("finish what was interrupted: run `cdkdctl release {name}` or `cdkdctl adopt {name}` again")
+    } else {
+        format!(
+            "to leave it to the stack `{owner}` there, run `cdkdctl release {name} --region {} --resource {}`",
+            key.region,
+            quoted(physical_id)
+        )
+    };
     Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
 }
 
