@@ -120,7 +120,9 @@ impl Ledger {
             _ => {}
         }
 
-        if ["deployed", "destroyed", "rolledBack"].contains(&outcome) {
+        // The temporary stack of a leftover stays with it.
+        let keeps_leftovers = outcome == "deployed" && report.has_leftovers;
+        if ["deployed", "destroyed", "rolledBack"].contains(&outcome) && !keeps_leftovers {
             let left = left_temporary_stack(account, report.stack);
             ensure(left.is_none(), (Invariant::Ownership, "a temporary stack is left"), || {
                 format!("{left:?}")
@@ -129,6 +131,7 @@ impl Ledger {
 
         match outcome {
             "rolledBack" | "refused" => {}
+            _ if keeps_leftovers => drop(self.torn.insert(report.stack)),
             "deployed" | "destroyed" => drop(self.torn.remove(&report.stack)),
             _ => drop(self.torn.insert(report.stack)),
         }

@@ -33,6 +33,8 @@ pub struct Report {
     pub error: Option<Value>,
     /// Whether the stack is to be undone if it fails.
     pub is_undone: bool,
+    /// Whether the result warns of deletes that stay pending. From its second failure on, a delete causes nothing else.
+    pub has_leftovers: bool,
     pub faults: Vec<Incident>,
 }
 
@@ -94,6 +96,7 @@ impl Checker {
             values,
             error: row(run, stack).get("error").cloned().or(of_run),
             is_undone: intent.command == Command::Deploy && intent.options.rollback,
+            has_leftovers: run.warns_of_pending_delete(),
             faults: account.faults.borrow().happened.clone(),
         })
     }
@@ -111,8 +114,6 @@ impl Checker {
 fn outcome(run: &Run, stack: StackName, has_plan: bool) -> &str {
     match run.outcome(stack) {
         _ if run.is_stopped => "stopped",
-        // From its second failure on, a delete only causes a warning.
-        "deployed" if run.warns_of_pending_delete() => "deletesPending",
         "unchanged" => "deployed",
         _ if run.failure.is_some() && !has_plan => "refused",
         outcome => outcome,

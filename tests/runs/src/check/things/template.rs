@@ -154,13 +154,17 @@ impl Ledger {
         (self.entries[&id].owner == Some(report.stack)).then_some(id)
     }
 
-    /// Takes from a stack what it no longer needs. A result has to have named each.
+    /// Takes from a stack what it no longer needs. A result has to have named each. With leftovers, they stay its own.
     fn let_go(&mut self, report: &Report, needed: &BTreeSet<String>) -> Checked {
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.owner == Some(report.stack)) {
             if needed.contains(id) {
                 entry.is_named = false;
                 continue;
             }
+            if report.has_leftovers && report.outcome == "deployed" {
+                continue;
+            }
+
             ensure(entry.is_named, success("a thing is left, and no result has named it"), || id.clone())?;
             entry.former_owner = entry.owner.take();
         }
