@@ -179,10 +179,7 @@ impl Details {
 
         if let Some(ids) = self.pending_deletes(stack) {
             let ids: Vec<String> = ids.iter().cloned().collect();
-            remarks.push(format!(
-                "{key} has old resources that are not deleted yet: {}",
-                abridged(&ids, NAMED, ", ")
-            ));
+            remarks.push(format!("{key} has yet to delete old resources: {}", abridged(&ids, NAMED, ", ")));
         }
 
         // A run may have given the stack values that it has yet to publish.

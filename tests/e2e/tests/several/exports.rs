@@ -145,7 +145,7 @@ fn e15_a_consumer_that_fails_keeps_what_its_producer_gives_up() {
 }
 
 #[test]
-fn p16_a_delete_that_aws_refuses_waits_for_the_next_run() {
+fn p16_a_delete_that_aws_refuses_waits_for_a_run_that_names_it() {
     let world = world_of_cloud_control();
     let new = || {
         App::from([Stack::with("StuckP", &json!({ "Stays": setting(&json!("v")) })), consumer("StuckC", &[])])
@@ -171,7 +171,10 @@ fn p16_a_delete_that_aws_refuses_waits_for_the_next_run() {
     world.check_put_down("StuckP");
     let status = || crate::command::run(world.aws.api(), &["status"]);
     status().shows("StuckP (us-east-1) has yet to delete old resources: Q");
-    let run = world.deploy(new());
+    world.deploy(new());
+    assert!(world.queue_lives(&url));
+
+    let run = world.deploy_with(new(), json!({ "allowDataLoss": ["StuckP.Q"] }));
     assert!(!status().shows("StuckP").contains("old resources"));
     assert!(!world.queue_lives(&url), "{:?}", run.outcomes());
     settled(&world, &["StuckP", "StuckC"]);
