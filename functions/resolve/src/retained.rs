@@ -1,13 +1,16 @@
 //! Finds out which resources that have left the records a plan can take back, and which it would leave behind.
 
 use cdkd_aws::Invocation;
-use cdkd_aws::store::owners::{Wanted, check_unowned};
+use cdkd_aws::store::owners::{Wanted, check_not_in_cloudformation, check_unowned};
+use cdkd_core::error::Kind;
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::stack_plan::Plan;
 use cdkd_core::stack_plan::restoration::{Earlier, Restoration};
-use cdkd_core::stack_plan::retained::{RetainedInAws, is_on_record, predecessors, retained_under};
+use cdkd_core::stack_plan::retained::{
+    RetainedInAws, RetainedResources, is_on_record, predecessors, retained_under,
+};
 use cdkd_core::state::ResourceState;
 use cdkd_core::{Code, Result};
 
@@ -43,8 +46,16 @@ pub(crate) async fn find(
     let key = stack.key();
 
     let names = plan.retained_names(&stack.record);
+    let mut new_stores = Vec::new();
+    let mut unused = RetainedResources::new();
     // A rollback knows by itself which resources return.
-    let new_stores = if stack.restoration().is_some() { Vec::new() } else { plan.new_stores() };
+    if stack.restoration().is_none() {
+        unused = plan.unused_stores(&stack.record);
+        new_stores = plan.new_stores();
+    }
+    check_still_own(invocation, key, &unused).await?;
+
+    new_stores.extend(unused.iter().map(|(address, state)| (address, state.type_name())));
     if names.is_empty() && new_stores.is_empty() {
         return Ok(found);
     }
@@ -76,5 +87,17 @@ pub(crate) async fn find(
             Ok(()) | Err(_) => drop(found.left_behind.insert(address, state)),
         }
     }
-    Ok(found)
+    Ok(RetainedInAws { unused, ..found })
+}
+
+/// Refuses to use resources that a failed deploy has retained, if CloudFormation has imported them since.
+async fn check_still_own(invocation: &Invocation, key: &RecordKey, unused: &RetainedResources) -> Result<()> {
+    let wanted: Vec<Wanted> =
+        unused.iter().map(|(address, state)| Wanted::retained(key, address, state)).collect();
+
+    match check_not_in_cloudformation(invocation, &wanted).await {
+        Err(error) if error.code() == Code::CannotAdopt || error.kind() == Kind::Retryable => Err(error),
+        // Without the permission to ask, cdkd acts as if there were no CloudFormation.
+        Ok(()) | Err(_) => Ok(()),
+    }
 }

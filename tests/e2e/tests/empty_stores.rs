@@ -158,6 +158,42 @@ fn a_reverted_removal_of_a_retained_table_is_a_loss() {
 }
 
 #[test]
+fn the_empty_table_of_a_failed_revert_is_a_loss_too() {
+    let world = world();
+    let orders = retained(table("id"));
+    deploy_full_table(&world, "RevertedTwice", &orders);
+    let flag = format!("--adopt RevertedTwice:Orders={}", world.held("RevertedTwice"));
+    world.deploy(Stack::with("RevertedTwice", &json!({ "P": setting(&json!("none")) })));
+
+    let reverted = resources("Orders", &orders);
+    roll_back(&world, "RevertedTwice", reverted.clone());
+    command(&world, "RevertedTwice", &reverted, "plan").shows("! data loss");
+    command(&world, "RevertedTwice", &reverted, "deploy --refuse-data-loss").refuses(&flag);
+
+    world.deploy(Stack::with("RevertedTwice", &json!({ "P": setting(&json!("none")) })));
+    command(&world, "RevertedTwice", &reverted, &format!("deploy --refuse-data-loss {flag}"))
+        .shows("deployed");
+    assert!(app_sees_order(&world, "RevertedTwice"));
+}
+
+#[test]
+fn an_edited_value_of_a_secret_is_a_loss() {
+    let world = world();
+    let app = |fields: &str, description: &str| {
+        let properties = json!({ "SecretString": fields, "Description": description });
+        json!({ "Keys": resource("AWS::SecretsManager::Secret", &properties) })
+    };
+    world.deploy(Stack::with("Placeholders", &app(r#"{"key":"fill in"}"#, "first")));
+
+    let described = app(r#"{"key":"fill in"}"#, "second");
+    command(&world, "Placeholders", &described, "deploy --refuse-data-loss").shows("deployed");
+
+    let edited = app(r#"{"key":"fill in","other":"fill in"}"#, "second");
+    command(&world, "Placeholders", &edited, "deploy --refuse-data-loss")
+        .refuses("--allow-data-loss Placeholders.Keys");
+}
+
+#[test]
 fn another_template_for_a_generated_secret_is_a_loss() {
     let world = world();
     let app = |fields: &str| {
@@ -183,17 +219,25 @@ fn another_template_for_a_generated_secret_is_a_loss() {
 #[test]
 fn a_new_image_for_an_instance_with_a_data_volume_is_a_loss() {
     let world = world();
-    let app = |image: &str| {
-        let volumes = json!([{ "DeviceName": "/dev/sdf", "Ebs": { "VolumeSize": 100 } }]);
-        let instance =
-            json!({ "ImageId": image, "InstanceType": "t3.micro", "BlockDeviceMappings": volumes });
-        json!({ "Host": resource("AWS::EC2::Instance", &instance) })
-    };
-    world.deploy(Stack::with("WithVolume", &app("ami-11111111")));
-    let mark = world.mark();
+    let volumes =
+        json!({ "BlockDeviceMappings": [{ "DeviceName": "/dev/sdf", "Ebs": { "VolumeSize": 100 } }] });
+    let by_template =
+        json!({ "LaunchTemplate": { "LaunchTemplateId": { "Ref": "Launch" }, "Version": "1" } });
 
-    command(&world, "WithVolume", &app("ami-22222222"), "plan").shows("! data loss");
-    command(&world, "WithVolume", &app("ami-22222222"), "deploy --refuse-data-loss")
-        .refuses("--allow-data-loss WithVolume.Host");
-    assert_eq!(world.mutations(mark), [""; 0]);
+    for (stack, properties) in [("WithVolume", &volumes), ("WithTemplate", &by_template)] {
+        let app = |image: &str| {
+            let mut host = resource("AWS::EC2::Instance", properties);
+            host["Properties"]["ImageId"] = json!(image);
+            host["Properties"]["InstanceType"] = json!("t3.micro");
+            let launch = resource("AWS::EC2::LaunchTemplate", &json!({ "LaunchTemplateData": volumes }));
+            json!({ "Host": host, "Launch": launch })
+        };
+        world.deploy(Stack::with(stack, &app("ami-11111111")));
+        let mark = world.mark();
+
+        command(&world, stack, &app("ami-22222222"), "plan").shows("! data loss");
+        command(&world, stack, &app("ami-22222222"), "deploy --refuse-data-loss")
+            .refuses(&format!("--allow-data-loss {stack}.Host"));
+        assert_eq!(world.mutations(mark), [""; 0]);
+    }
 }

@@ -59,6 +59,7 @@ mod masked;
 mod moves;
 mod neighbours;
 mod nested;
+mod new_owners;
 mod npm;
 mod outbound_rules;
 mod owners;

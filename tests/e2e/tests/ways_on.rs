@@ -2,14 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use std::time::{Duration, Instant};
-
-use cdkd_e2e::{App, Handler, PATIENCE, QUEUE, Stack, consumer, producer, says, setting, success, world};
-use cdkd_test_support::{Json, Query};
+use cdkd_e2e::{App, Handler, QUEUE, Stack, consumer, producer, setting, success, world};
+use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
 use crate::command::run;
-use crate::lifecycle::resources::{TABLE, resource, table};
+use crate::lifecycle::resources::resource;
 use crate::lifecycle::runs::{document, plan, roll_back};
 use crate::restored::{has_marker, mark, retained};
 
@@ -40,45 +38,6 @@ fn a_feature_that_is_merged_again_gets_its_retained_resources_back() {
     for (id, url) in queues {
         assert!(shown.contains(&url) && has_marker(&world, "Merged", id, &url), "{id}: {shown}");
     }
-}
-
-#[test]
-fn a_retained_table_that_cloudformation_has_imported_is_not_taken_back() {
-    let world = world();
-    let api = world.aws.api();
-    let mut orders = retained(table("id"));
-    orders["Properties"]["TableName"] = json!("imported-since");
-    let feature = || stack("ImportedSince", json!({ "Orders": orders }));
-    world.deploy(feature());
-    world.deploy(stack("ImportedSince", json!({})));
-
-    let template = json!({ "Resources": { "Orders": orders } }).to_string();
-    let import = [
-        ("StackName", "NewOwner"),
-        ("ChangeSetName", "import"),
-        ("ChangeSetType", "IMPORT"),
-        ("TemplateBody", template.as_str()),
-        ("ResourcesToImport.member.1.ResourceType", TABLE),
-        ("ResourcesToImport.member.1.LogicalResourceId", "Orders"),
-        ("ResourcesToImport.member.1.ResourceIdentifier.entry.1.key", "TableName"),
-        ("ResourcesToImport.member.1.ResourceIdentifier.entry.1.value", "imported-since"),
-    ];
-    api.query(Query::CloudFormation, "CreateChangeSet", &import).unwrap();
-    api.query(Query::CloudFormation, "ExecuteChangeSet", &import[..2]).unwrap();
-    let began = Instant::now();
-    while api
-        .query(Query::CloudFormation, "DescribeStacks", &import[..1])
-        .unwrap()
-        .get("Stacks/member/StackStatus")
-        != Some("IMPORT_COMPLETE")
-    {
-        assert!(began.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(100));
-    }
-
-    let mark = world.mark();
-    says(&world.try_deploy(feature()).refused("CannotAdopt"), &["`NewOwner` of CloudFormation"]);
-    assert_eq!(world.mutations(mark), [""; 0]);
 }
 
 #[test]

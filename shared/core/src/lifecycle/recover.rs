@@ -22,9 +22,9 @@ use crate::stack_plan::identity::Described;
 use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::ownership::{Ownership, Remnant};
 use crate::stack_plan::provenance::fingerprint;
-use crate::stack_plan::restoration::Earlier;
+use crate::stack_plan::retained::left_by_failed_deploys;
 use crate::state::tree::NESTED;
-use crate::state::{Change, DeletionPolicy, Origin, Record, ResourceState};
+use crate::state::{Change, Record, ResourceState};
 use crate::value::Node;
 
 /// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
@@ -45,35 +45,6 @@ fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
         }
     }
     addresses
-}
-
-/// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
-fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
-    let published = record.deploy().unwrap_or_default().resources;
-
-    // A record of an earlier version of cdkd does not list them.
-    if published.is_empty() && record.was_deployed() {
-        return BTreeSet::new();
-    }
-
-    let is_retained = |address: &ResourceAddress| {
-        record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
-    };
-
-    let mut left = BTreeSet::new();
-    for (address, state) in record.resource_states() {
-        let is_created_here =
-            matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
-        if published.contains_key(address) || !is_created_here {
-            continue;
-        }
-
-        let stays = is_retained(address) || address.ancestors().any(|stack| is_retained(&stack));
-        if stays && Earlier::Retained(state).can_be_read() {
-            left.insert(address.clone());
-        }
-    }
-    left
 }
 
 impl Engine<'_> {

@@ -117,8 +117,8 @@ pub(crate) fn is_stateless(type_name: &str) -> bool {
     is_known && !holds_data(type_name) && !WITH_CONTENT.contains(&type_name)
 }
 
-/// Whether a resource is an instance with an EBS volume beside its root volume, which EC2 deletes together with it.
-pub(crate) fn has_data_volume(type_name: &str, properties: &Value) -> bool {
+/// Whether the properties of an instance give it an EBS volume beside its root volume, which EC2 deletes together with it.
+pub(crate) fn maps_data_volume(properties: &Value) -> bool {
     let is_data_volume = |mapping: &Value| {
         let device = mapping["DeviceName"].as_str().unwrap_or_default().trim_start_matches("/dev/");
         let outlives_instance =
@@ -127,7 +127,7 @@ pub(crate) fn has_data_volume(type_name: &str, properties: &Value) -> bool {
     };
 
     let mut mappings = properties["BlockDeviceMappings"].as_array().into_iter().flatten();
-    type_name == "AWS::EC2::Instance" && mappings.any(is_data_volume)
+    mappings.any(is_data_volume)
 }
 
 pub fn holds_data(type_name: &str) -> bool {
@@ -144,7 +144,7 @@ pub(crate) fn holds_data_of_app(type_name: &str) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::{has_data_volume, is_stateless};
+    use super::{is_stateless, maps_data_volume};
 
     #[test]
     fn a_type_is_stateless_only_if_that_is_known() {
@@ -168,7 +168,7 @@ mod tests {
             (json!({ "DeviceName": "/dev/sdb", "VirtualName": "ephemeral0" }), false),
         ] {
             let instance = json!({ "BlockDeviceMappings": [mapping] });
-            assert_eq!(has_data_volume("AWS::EC2::Instance", &instance), has_data, "{instance}");
+            assert_eq!(maps_data_volume(&instance), has_data, "{instance}");
         }
     }
 

@@ -538,6 +538,9 @@ impl Planner<'_> {
             _ => deletion_policy(resource.deletion_policy, &resource.type_name, &desired),
         };
 
+        let has_data_volume =
+            state.as_ref().is_some_and(|old| super::losses::has_data_volume(old, self.record));
+
         Ok(Step {
             id: address.to_owned(),
             stack: self.tree.stack(&address.stack())?.key.stack.to_string(),
@@ -562,6 +565,7 @@ impl Planner<'_> {
             is_exposed: false,
             has_empty_successor: false,
             leaves_behind: None,
+            has_data_volume,
         })
     }
 }

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::leftovers::needs_consent;
 use super::validation::{check_missing_stack, place};
-use super::{Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, nested, weights};
+use super::{
+    Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, losses, nested, weights,
+};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::forget::forgotten;
 use crate::error::Result;
@@ -142,6 +144,7 @@ pub(super) fn deletes_but(
             is_exposed: false,
             has_empty_successor: false,
             leaves_behind: None,
+            has_data_volume: losses::has_data_volume(state, record),
             // Dependents go first.
             needs: dependents.map(|(other, _)| other.clone()).collect(),
             weight: weights.get(id).copied().unwrap_or(1),

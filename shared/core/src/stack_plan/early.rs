@@ -118,6 +118,7 @@ mod tests {
             is_exposed: false,
             has_empty_successor: false,
             leaves_behind: None,
+            has_data_volume: false,
         }
     }
 

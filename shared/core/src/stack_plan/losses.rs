@@ -3,11 +3,30 @@
 use super::companions::on_delete;
 use super::identity::names;
 use super::ownership::Remnant;
-use super::rotation::generates_new_value;
+use super::rotation::overwrites_secret;
 use super::{Operation, Phase, Step};
-use crate::resource_types::{OnDelete, companion, has_data_volume, holds_data, holds_data_of_app};
+use crate::resource_types::{OnDelete, companion, holds_data, holds_data_of_app, maps_data_volume};
 use crate::schema;
 use crate::state::{Record, ResourceState};
+
+/// Whether a resource is an instance with a [data volume](maps_data_volume), by its own properties or by a launch template of its stack.
+pub(super) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
+    if state.type_name() != "AWS::EC2::Instance" {
+        return false;
+    }
+
+    let named = &state.properties()["LaunchTemplate"];
+    let is_named = |template: &&ResourceState| {
+        let name = template.properties().get("LaunchTemplateName");
+        template.type_name() == "AWS::EC2::LaunchTemplate"
+            && (named["LaunchTemplateId"] == template.id().as_str()
+                || name == Some(&named["LaunchTemplateName"]))
+    };
+
+    let mut templates = record.resource_states().map(|(_, other)| other).filter(is_named);
+    maps_data_volume(state.properties())
+        || templates.any(|template| maps_data_volume(&template.properties()["LaunchTemplateData"]))
+}
 
 /// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it.
 pub(crate) fn loses_data(step: &Step) -> bool {
@@ -16,9 +35,10 @@ pub(crate) fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
 pub(crate) fn abandons_data(step: &Step) -> bool {
-    let is_store = step.before.as_ref().is_some_and(|state| {
-        holds_data_of_app(state.type_name()) || has_data_volume(state.type_name(), state.properties())
-    });
+    let is_store = step
+        .before
+        .as_ref()
+        .is_some_and(|state| holds_data_of_app(state.type_name()) || step.has_data_volume);
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
     step.has_empty_successor || step.leaves_behind.is_some() || is_store && is_replaced && step.retains()
 }
@@ -46,13 +66,11 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
             && !companion.has_same_target(&state.last_sent().preview(), &step.desired);
         return is_redirected || step.operation == Operation::Delete && effect != OnDelete::KeepsData;
     }
-    if generates_new_value(step).is_some() {
+    if overwrites_secret(step).is_some() {
         return true;
     }
 
-    let is_store = |state: &ResourceState| {
-        holds_data(state.type_name()) || has_data_volume(state.type_name(), state.properties())
-    };
+    let is_store = |state: &ResourceState| holds_data(state.type_name()) || step.has_data_volume;
     let is_remnant = |state: &ResourceState| step.id != step.address && Remnant::of(state).is_some();
     let has_data = step.before.as_ref().is_some_and(|state| is_store(state) && !is_remnant(state));
     has_data && step.removes() && !step.retains()

@@ -77,7 +77,7 @@ pub(crate) use removed::fingerprints;
 pub use replacement::{PropertyChange, RequiredChange, check_identity};
 pub(crate) use replacement::{fixed_identity, is_deleted_first, replacement_policy};
 pub(crate) use rights::denying;
-pub(crate) use rotation::{changed_generator, generates_new_value, refresh_secrets};
+pub(crate) use rotation::{changed_generator, overwrites_secret, refresh_secrets};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use tags::changes_tags;
@@ -192,6 +192,9 @@ pub struct Step {
     /// The resource with data that the logical id has retained earlier, if the step creates an empty one all the same.
     #[serde(skip)]
     pub leaves_behind: Option<PhysicalId>,
+    /// Whether the resource is an instance with a further volume, which EC2 deletes together with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_data_volume: bool,
 }
 
 /// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.

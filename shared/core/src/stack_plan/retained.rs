@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::identity::{self, ResourceIdentity};
 use super::restoration::Earlier;
-use super::{Operation, Plan, Step};
+use super::{Operation, Phase, Plan, Step};
 use crate::address::ResourceAddress;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
+use crate::provider::{Subject, choose};
 use crate::resource_types::{facts, holds_data_of_app};
 use crate::schema::{self, PropertyPath};
 use crate::state::{Origin, Record, ResourceState};
@@ -31,6 +32,8 @@ pub struct RetainedInAws {
     pub to_take_back: RetainedResources,
     /// These have the data of logical ids for which the plan creates empty resources.
     pub left_behind: RetainedResources,
+    /// A failed deploy has created these, so they are still on record and empty.
+    pub unused: RetainedResources,
 }
 
 impl RetainedInAws {
@@ -118,10 +121,27 @@ impl Plan {
         names
     }
 
-    /// Returns the steps that give a logical id its first resource, if the app will keep data in that.
-    pub fn new_stores(&self) -> Vec<&Step> {
+    /// Returns the logical ids that get their first resource, if the app will keep data in that.
+    pub fn new_stores(&self) -> Vec<(&ResourceAddress, &ResourceType)> {
         let is_new = |step: &&Step| step.operation == Operation::Create && step.restores.is_none();
-        self.applies.iter().filter(is_new).filter(|step| holds_data_of_app(&step.type_name)).collect()
+        let steps = self.applies.iter().filter(is_new).filter(|step| holds_data_of_app(&step.type_name));
+        steps.map(|step| (&step.id, &step.type_name)).collect()
+    }
+
+    /// Returns the stores that a failed deploy has created and retained, and that the plan puts to use.
+    pub fn unused_stores(&self, record: &Record) -> RetainedResources {
+        let mut stores = RetainedResources::new();
+
+        for address in left_by_failed_deploys(record) {
+            let Some(state) = record.resource(&address) else { continue };
+            let leaves = |step: &Step| {
+                step.id == address && (step.phase == Phase::CleanUp || step.operation == Operation::Replace)
+            };
+            if holds_data_of_app(state.type_name()) && !self.steps().any(leaves) {
+                stores.insert(address, state);
+            }
+        }
+        stores
     }
 
     /// Whether the name of the resource of a step has a part that is known only during the deploy.
@@ -132,15 +152,25 @@ impl Plan {
         })
     }
 
-    /// Notes that the step with an id creates an empty resource, although the retained one still exists.
-    pub(crate) fn leave_behind(&mut self, address: &ResourceAddress, retained: &ResourceState) {
+    /// Notes that a logical id gets an empty resource, although the retained one still exists. `unused` is the empty one, if a failed deploy
+    /// has created it already.
+    pub(crate) fn leave_behind(
+        &mut self,
+        address: &ResourceAddress,
+        retained: &ResourceState,
+        unused: Option<&ResourceState>,
+    ) {
+        if let Some(unused) = unused.filter(|_| self.step(address).is_err()) {
+            self.applies.push(note_of(&self.key, address, unused));
+            self.unchanged = self.unchanged.saturating_sub(1);
+        }
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
         step.leaves_behind = Some(retained.id().to_owned());
 
         self.warnings.push(format!(
-            "`{address}` is created empty, although the stack has retained `{}` with its data; to go on with that one, deploy with `{}`",
+            "`{address}` is created empty, although the stack has retained `{}` with its data; {}",
             retained.id(),
-            adopt_flag(&self.key, address, retained.id())
+            way_back(&self.key, step, retained.id())
         ));
     }
 
@@ -159,23 +189,94 @@ impl Plan {
     }
 }
 
-/// Returns the flag with which a deploy gives an existing resource to a logical id.
-pub(crate) fn adopt_flag(key: &RecordKey, address: &ResourceAddress, physical_id: &PhysicalId) -> String {
-    format!("--adopt {}", quoted(&format!("{}:{address}={physical_id}", key.stack)))
+/// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
+pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
+    let published = record.deploy().unwrap_or_default().resources;
+
+    // A record of an earlier version of cdkd does not list them.
+    if published.is_empty() && record.was_deployed() {
+        return BTreeSet::new();
+    }
+
+    let is_retained = |address: &ResourceAddress| {
+        record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
+    };
+
+    let mut left = BTreeSet::new();
+    for (address, state) in record.resource_states() {
+        let is_created_here =
+            matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
+        if published.contains_key(address) || !is_created_here {
+            continue;
+        }
+
+        let stays = is_retained(address) || address.ancestors().any(|stack| is_retained(&stack));
+        if stays && Earlier::Retained(state).can_be_read() {
+            left.insert(address.clone());
+        }
+    }
+    left
 }
 
-/// Returns the resource that the logical id of each step has retained last, if that is of the same kind. The latest come last.
-pub fn predecessors(steps: &[&Step], retained: &[Retained<'_>]) -> RetainedResources {
+/// Returns a step that changes nothing, so that the plan can say something about a resource.
+fn note_of(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Step {
+    Step {
+        id: address.clone(),
+        stack: address.stack().record_key(key).stack.to_string(),
+        address: address.clone(),
+        phase: Phase::Apply,
+        operation: Operation::Note,
+        type_name: state.type_name().to_owned(),
+        provisioner: choose(Subject::Existing(state)),
+        provider: None,
+        identifier: Some(state.id().to_owned()),
+        desired: state.properties().clone(),
+        before: Some(state.clone()),
+        why: Vec::new(),
+        needs: Vec::new(),
+        weight: 1,
+        policy: state.deletion_policy(),
+        repoints: false,
+        may_replace: false,
+        refuses_replacement: false,
+        restores: None,
+        exports: Vec::new(),
+        is_exposed: false,
+        has_empty_successor: false,
+        leaves_behind: None,
+        has_data_volume: false,
+    }
+}
+
+/// Says how the logical id of a step gets the resource back that it has retained.
+pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> String {
+    let deploy =
+        format!("deploy with `--adopt {}`", quoted(&format!("{}:{}={retained}", key.stack, step.address)));
+
+    if step.before.is_some() {
+        return format!(
+            "to go on with that one, deploy the app without `{}` once, and then {deploy}",
+            step.address
+        );
+    }
+    format!("to go on with that one, {deploy}")
+}
+
+/// Returns the resource that each logical id has retained last, if that is of the same kind. The latest come last.
+pub fn predecessors(
+    stores: &[(&ResourceAddress, &ResourceType)],
+    retained: &[Retained<'_>],
+) -> RetainedResources {
     let mut found = RetainedResources::new();
 
-    for step in steps {
-        let kind = identity::kind_of(&step.type_name);
+    for (address, type_name) in stores.iter().copied() {
+        let kind = identity::kind_of(type_name);
         let is_predecessor = |earlier: &&Retained<'_>| {
-            earlier.id == Some(&step.id) && identity::kind_of(earlier.state.type_name()) == kind
+            earlier.id == Some(address) && identity::kind_of(earlier.state.type_name()) == kind
         };
 
         if let Some(earlier) = retained.iter().rfind(is_predecessor) {
-            found.insert(step.id.clone(), earlier.state.clone());
+            found.insert(address.clone(), earlier.state.clone());
         }
     }
     found

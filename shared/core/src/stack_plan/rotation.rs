@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::diff::pointer;
 use super::masked::{assume_same, undecided_pointers};
+use super::retained::UNKNOWN;
 use super::{Operation, Step};
 use crate::name::ResourceType;
 use crate::resource_types::facts;
@@ -42,8 +43,25 @@ pub(crate) fn changed_generator(
     (!schema::same(&before[name], desired.get(name)?)).then_some(name)
 }
 
-/// Returns the property because of which a step gives a secret another value. That also drops the fields that people have filled in.
-pub(crate) fn generates_new_value(step: &Step) -> Option<&'static str> {
+/// Returns the property because of which a step replaces the whole value of a secret, with the fields that people have filled in.
+pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
+    const NAME: &str = "SecretString";
+
+    let is_secret = step.operation == Operation::Update && facts(&step.type_name).generator.is_some();
+    let before = step.before.as_ref().filter(|_| is_secret)?;
+    let undecided = undecided_pointers(before.properties(), &step.desired);
+    let earlier = assume_same(before.properties(), &step.desired, &undecided);
+
+    // A value that follows other resources is not one that people fill in.
+    let edited = step.desired.get(NAME).filter(|value| !value.to_string().contains(UNKNOWN));
+    if edited.is_some_and(|value| !schema::same(&earlier[NAME], value)) {
+        return Some(NAME);
+    }
+    generates_new_value(step)
+}
+
+/// Returns the property because of which a step lets AWS generate another value for a secret.
+fn generates_new_value(step: &Step) -> Option<&'static str> {
     let before = step.before.as_ref().filter(|_| step.operation == Operation::Update)?;
     changed_generator(&step.type_name, before.properties(), &step.desired)?;
 

@@ -518,6 +518,7 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         is_exposed: false,
         has_empty_successor: false,
         leaves_behind: None,
+        has_data_volume: false,
     }
 }
 

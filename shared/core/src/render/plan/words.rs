@@ -18,13 +18,13 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
 
     Some(match (resource.may_replace, resource.policy) {
         _ if resource.gives_up_store => "it gives up a store of another stack, and the app gets an empty one",
-        _ if resource.loses_data && resource.is(Operation::Create) => {
+        _ if resource.loses_data && (resource.is(Operation::Create) || resource.is(Operation::Note)) => {
             "the app gets an empty one; the one that the stack has retained stays in AWS with its data"
         }
         (false, _)
             if resource.loses_data && resource.is(Operation::Update) && holds_data(&resource.type_name) =>
         {
-            "its whole value is generated again, without the fields that were filled in by hand"
+            "its whole value is replaced, without the fields that were filled in by hand"
         }
         (true, Some(Retain | RetainExceptOnCreate)) if resource.loses_data => {
             "may be replaced by an empty one, the old one would stay in AWS"

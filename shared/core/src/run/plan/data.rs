@@ -12,8 +12,8 @@ use crate::stack_plan::leftovers::release_command;
 use crate::stack_plan::losses::{
     abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store, undoes_move,
 };
-use crate::stack_plan::retained::adopt_flag;
-use crate::stack_plan::{Operation, Step, generates_new_value};
+use crate::stack_plan::retained::way_back;
+use crate::stack_plan::{Operation, Step, overwrites_secret};
 use crate::state::ResourceState;
 
 /// A step that may lose data which a guard protects.
@@ -53,7 +53,7 @@ impl Loss<'_> {
                 "the deploy would create `{name}` ({type_name}) empty, although the stack has retained `{retained}` with its data"
             );
         }
-        if let Some(property) = generates_new_value(step) {
+        if let Some(property) = overwrites_secret(step) {
             return format!(
                 "the deploy would replace the whole value of `{name}` ({type_name}), because its {property} changes"
             );
@@ -169,12 +169,9 @@ impl RunPlan<'_> {
             ));
         }
         if let Some(retained) = &step.leaves_behind {
-            return Some(format!(
-                "to go on with that one, deploy with `{}`; otherwise ",
-                adopt_flag(key, id, retained)
-            ));
+            return Some(format!("{}; otherwise ", way_back(key, step, retained)));
         }
-        if generates_new_value(step).is_some() {
+        if overwrites_secret(step).is_some() {
             return Some(
                 "take that change back, and set the value in Secrets Manager instead; otherwise ".to_owned(),
             );

@@ -47,7 +47,7 @@ impl Planned {
             self.plan.take_back(&address, state);
         }
         for (address, state) in &facts.retained.left_behind {
-            self.plan.leave_behind(address, state);
+            self.plan.leave_behind(address, state, facts.retained.unused.get(address));
         }
         self
     }
