@@ -145,8 +145,11 @@ class Shop extends cdk.Stage {
     const vpcId = new ec2.CfnVPC(stack, "Network", { cidrBlock: "10.0.0.0/16" }).ref;
     const vpc = ec2.Vpc.fromVpcAttributes(stack, "Vpc", { vpcId, availabilityZones: ["us-east-1a"] });
 
-    const clients = new ec2.SecurityGroup(stack, "Clients", { vpc, allowAllOutbound: Boolean(state.allOutbound) });
-    clients.connections.allowTo(new ec2.SecurityGroup(stack, "Database", { vpc }), ec2.Port.tcp(5432));
+    // The default description has the path of the group, so a rename of the stack would replace it.
+    const group = (id, settings) => new ec2.SecurityGroup(stack, id, { vpc, description: id, ...settings });
+
+    const clients = group("Clients", { allowAllOutbound: Boolean(state.allOutbound) });
+    clients.connections.allowTo(group("Database"), ec2.Port.tcp(5432));
     if (state.outboundRange && !state.allOutbound) clients.addEgressRule(ec2.Peer.ipv4("10.1.0.0/16"), ec2.Port.tcp(443));
   }
 

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Result, Survey, json_of};
+use super::{Result, Survey};
 use crate::Query;
 
 /// The types of rules, with the lists in which a group has them.
@@ -29,7 +29,7 @@ pub fn add(survey: &mut Survey<'_>) -> Result<()> {
             continue;
         }
 
-        let tags: Vec<_> = group.all("tagSet/item").into_iter().map(json_of).collect();
+        let tags = group.pairs("tagSet/item");
         survey.add(
             "AWS::EC2::SecurityGroup",
             id,
