@@ -259,11 +259,25 @@ impl Engine<'_> {
         let then = request.then.clone();
         if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
+            && !self.has_gone_with_parent(own, physical).await?
             && let Some(end) = self.write(own, None, physical, request).await?
         {
             return Ok(end);
         }
         self.change(then).await
+    }
+
+    /// Whether AWS has deleted a shared attachment together with its parent, as in a destroy that retains the attachment.
+    async fn has_gone_with_parent(
+        &self,
+        own: &RecordedResource,
+        physical: &PhysicalResource,
+    ) -> Result<bool> {
+        let others = self.other_users(&physical.identity, own);
+        if !own.state.is_doubtful() || !others.iter().all(|other| other.state.is_doubtful()) {
+            return Ok(false);
+        }
+        Ok(self.read(&own.state, &physical.type_name, &physical.identifier).await?.is_none())
     }
 
     /// Gives an attachment the properties that count once the resource state of `own` has become `after`, or is gone.
