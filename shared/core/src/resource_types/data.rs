@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::json;
+use crate::state::{Record, ResourceState};
 
 /// The first part has the types that `@aws-cdk/aws-service-spec` calls stateful, without nested stacks, whose resources count
 /// one by one. The second part has further stores.
@@ -117,8 +118,27 @@ pub(crate) fn is_stateless(type_name: &str) -> bool {
     is_known && !holds_data(type_name) && !WITH_CONTENT.contains(&type_name)
 }
 
+/// Whether a resource is an instance with a [data volume](maps_data_volume), by its own properties or by a launch template of its stack.
+pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
+    if state.type_name() != "AWS::EC2::Instance" {
+        return false;
+    }
+
+    let named = &state.properties()["LaunchTemplate"];
+    let is_named = |template: &&ResourceState| {
+        let name = template.properties().get("LaunchTemplateName");
+        template.type_name() == "AWS::EC2::LaunchTemplate"
+            && (named["LaunchTemplateId"] == template.id().as_str()
+                || name == Some(&named["LaunchTemplateName"]))
+    };
+
+    let mut templates = record.resource_states().map(|(_, other)| other).filter(is_named);
+    maps_data_volume(state.properties())
+        || templates.any(|template| maps_data_volume(&template.properties()["LaunchTemplateData"]))
+}
+
 /// Whether the properties of an instance give it an EBS volume beside its root volume, which EC2 deletes together with it.
-pub(crate) fn maps_data_volume(properties: &Value) -> bool {
+fn maps_data_volume(properties: &Value) -> bool {
     let is_data_volume = |mapping: &Value| {
         let device = mapping["DeviceName"].as_str().unwrap_or_default().trim_start_matches("/dev/");
         let outlives_instance =

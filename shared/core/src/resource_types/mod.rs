@@ -54,7 +54,7 @@ pub(crate) use companions::{OnDelete, companion};
 pub use console::console_link;
 pub(crate) use containers::{ECS_SERVICE, TASK_DEFINITION};
 pub use data::holds_data;
-pub(crate) use data::{holds_data_of_app, is_stateless, maps_data_volume};
+pub(crate) use data::{has_data_volume, holds_data_of_app, is_stateless};
 pub(crate) use databases::{decides_stream, is_table_stream};
 pub(crate) use exclusive::{is_exclusive, owner_through};
 pub(crate) use grants::{granting_properties, open_settings};

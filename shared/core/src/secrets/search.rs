@@ -184,7 +184,7 @@ mod tests {
             SECRET.to_owned(),
             document.clone(),
             json!({ "output": json!({ "cause": document }).to_string() }).to_string(),
-            r#"a\u0022b\\n%41 \u003c\u00fc\u0026amp;'\ud83d\ude00"#.to_owned(),
+            r"a\u0022b\\n%41 \u003c\u00fc\u0026amp;'\ud83d\ude00".to_owned(),
             "q=a%22b%5Cn%2541+%3C%C3%BC%26amp%3B%27%F0%9F%98%80".to_owned(),
             r"<td>a&quot;b\n%41 &lt;ü&amp;amp;&#39;😀</td>".to_owned(),
             STANDARD.encode(format!("user:{SECRET}")),

@@ -7,15 +7,13 @@ use serde_json::Value;
 
 use super::leftovers::needs_consent;
 use super::validation::{check_missing_stack, place};
-use super::{
-    Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, losses, nested, weights,
-};
+use super::{Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, nested, weights};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::forget::forgotten;
 use crate::error::Result;
 use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::{Subject, choose, schema_of};
-use crate::resource_types::facts;
+use crate::resource_types::{facts, has_data_volume};
 use crate::schedule::reachable;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
@@ -144,7 +142,7 @@ pub(super) fn deletes_but(
             is_exposed: false,
             has_empty_successor: false,
             leaves_behind: None,
-            has_data_volume: losses::has_data_volume(state, record),
+            has_data_volume: has_data_volume(state, record),
             // Dependents go first.
             needs: dependents.map(|(other, _)| other.clone()).collect(),
             weight: weights.get(id).copied().unwrap_or(1),

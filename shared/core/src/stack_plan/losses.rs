@@ -5,28 +5,9 @@ use super::identity::names;
 use super::ownership::Remnant;
 use super::rotation::overwrites_secret;
 use super::{Operation, Phase, Step};
-use crate::resource_types::{OnDelete, companion, holds_data, holds_data_of_app, maps_data_volume};
+use crate::resource_types::{OnDelete, companion, holds_data, holds_data_of_app};
 use crate::schema;
 use crate::state::{Record, ResourceState};
-
-/// Whether a resource is an instance with a [data volume](maps_data_volume), by its own properties or by a launch template of its stack.
-pub(super) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
-    if state.type_name() != "AWS::EC2::Instance" {
-        return false;
-    }
-
-    let named = &state.properties()["LaunchTemplate"];
-    let is_named = |template: &&ResourceState| {
-        let name = template.properties().get("LaunchTemplateName");
-        template.type_name() == "AWS::EC2::LaunchTemplate"
-            && (named["LaunchTemplateId"] == template.id().as_str()
-                || name == Some(&named["LaunchTemplateName"]))
-    };
-
-    let mut templates = record.resource_states().map(|(_, other)| other).filter(is_named);
-    maps_data_volume(state.properties())
-        || templates.any(|template| maps_data_volume(&template.properties()["LaunchTemplateData"]))
-}
 
 /// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it.
 pub(crate) fn loses_data(step: &Step) -> bool {
