@@ -8,6 +8,7 @@ use cdkd_aws::references::View;
 use cdkd_aws::store::estate::RegionReferences;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
+use cdkd_core::provider::single_resource_stack;
 use cdkd_core::references::scan::Scan;
 use cdkd_core::run::plan::{
     DoomedResource, ExternalState, Paths, Prediction, RunPlan, SharedWithCloudFormation, Timing, Verdict,
@@ -152,9 +153,10 @@ async fn in_cloudformation(
     let has_namesake = cloudformation.has_resources(&key.region, key.stack.as_str()).await?;
 
     for resource in resources.iter().filter(|resource| has_namesake || resource.is_store) {
-        if let Some(owner) =
-            cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?
-        {
+        let owner = cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?;
+
+        // A single-resource stack is how cdkd itself manages the resource.
+        if let Some(owner) = owner.filter(|owner| !single_resource_stack::is_name(&owner.as_str().into())) {
             return Ok(Some(SharedWithCloudFormation { physical_id: resource.physical_id.clone(), owner }));
         }
     }
