@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use crate::json;
-use crate::state::{Record, ResourceState};
 
 /// The first part has the types that `@aws-cdk/aws-service-spec` calls stateful, without nested stacks, whose resources count
 /// one by one. The second part has further stores.
@@ -119,22 +118,26 @@ pub(crate) fn is_stateless(type_name: &str) -> bool {
 }
 
 /// Whether a resource is an instance with a [data volume](maps_data_volume), by its own properties or by a launch template of its stack.
-pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
-    if state.type_name() != "AWS::EC2::Instance" {
+/// `stack` has the type, the physical id and the properties of each resource there.
+pub(crate) fn has_data_volume<'s>(
+    type_name: &str,
+    properties: &Value,
+    stack: impl Iterator<Item = (&'s str, &'s str, &'s Value)>,
+) -> bool {
+    if type_name != "AWS::EC2::Instance" {
         return false;
     }
 
-    let named = &state.properties()["LaunchTemplate"];
-    let is_named = |template: &&ResourceState| {
-        let name = template.properties().get("LaunchTemplateName");
-        template.type_name() == "AWS::EC2::LaunchTemplate"
-            && (named["LaunchTemplateId"] == template.id().as_str()
-                || name == Some(&named["LaunchTemplateName"]))
+    let named = &properties["LaunchTemplate"];
+    let is_named = |(type_name, id, template): &(&str, &str, &Value)| {
+        *type_name == "AWS::EC2::LaunchTemplate"
+            && (named["LaunchTemplateId"] == *id
+                || template.get("LaunchTemplateName") == Some(&named["LaunchTemplateName"]))
     };
 
-    let mut templates = record.resource_states().map(|(_, other)| other).filter(is_named);
-    maps_data_volume(state.properties())
-        || templates.any(|template| maps_data_volume(&template.properties()["LaunchTemplateData"]))
+    let mut templates = stack.filter(is_named);
+    maps_data_volume(properties)
+        || templates.any(|(_, _, template)| maps_data_volume(&template["LaunchTemplateData"]))
 }
 
 /// Whether the properties of an instance give it an EBS volume beside its root volume, which EC2 deletes together with it.

@@ -539,7 +539,7 @@ impl Planner<'_> {
         };
 
         let has_data_volume =
-            state.as_ref().is_some_and(|old| crate::resource_types::has_data_volume(old, self.record));
+            state.as_ref().is_some_and(|old| super::losses::has_data_volume(old, self.record));
 
         Ok(Step {
             id: address.to_owned(),

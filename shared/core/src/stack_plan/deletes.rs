@@ -6,6 +6,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::leftovers::needs_consent;
+use super::losses::has_data_volume;
 use super::validation::{check_missing_stack, place};
 use super::{Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, nested, weights};
 use crate::address::{ResourceAddress, StackPath};
@@ -13,7 +14,7 @@ use crate::assembly::forget::forgotten;
 use crate::error::Result;
 use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::{Subject, choose, schema_of};
-use crate::resource_types::{facts, has_data_volume};
+use crate::resource_types::facts;
 use crate::schedule::reachable;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;

@@ -5,7 +5,7 @@ use super::identity::names;
 use super::ownership::Remnant;
 use super::rotation::overwrites_secret;
 use super::{Operation, Phase, Step};
-use crate::resource_types::{OnDelete, companion, holds_data, holds_data_of_app};
+use crate::resource_types::{self, OnDelete, companion, holds_data, holds_data_of_app};
 use crate::schema;
 use crate::state::{Record, ResourceState};
 
@@ -22,6 +22,15 @@ pub(crate) fn abandons_data(step: &Step) -> bool {
         .is_some_and(|state| holds_data_of_app(state.type_name()) || step.has_data_volume);
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
     step.has_empty_successor || step.leaves_behind.is_some() || is_store && is_replaced && step.retains()
+}
+
+/// Whether a resource on record is an instance with a further disk that is deleted with it.
+pub(super) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
+    let stack = record
+        .resource_states()
+        .map(|(_, other)| (other.type_name().as_str(), other.id().as_str(), other.properties()));
+
+    resource_types::has_data_volume(state.type_name(), state.properties(), stack)
 }
 
 /// Whether a step is that of a resource without data, which gives up a store of another stack for an empty one.
