@@ -18,6 +18,7 @@ use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
 use crate::stack_plan::identity::{self, Described, ResourceIdentity};
+use crate::stack_plan::leftovers::needs_consent;
 use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
 use crate::stack_plan::{self, Step};
 use crate::state::{Change, DeletionPolicy, Origin, ResourceState};
@@ -281,7 +282,11 @@ impl Engine<'_> {
     async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
         let is_in_the_way = |left: &RecordedResource| match wanted {
             Some(wanted) => identity::identities(&left.address, &left.state).contains(&wanted.identity),
-            None => left.address == request.address && left.state.type_name() == request.type_name,
+            None => {
+                left.address == request.address
+                    && left.state.type_name() == request.type_name
+                    && !needs_consent(&left.state)
+            }
         };
 
         let mut remnants = self.waiting();

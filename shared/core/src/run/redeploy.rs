@@ -117,7 +117,7 @@ impl UnplannedStack {
             Some(restoration) => SparedLeftovers::of_rollback(&plan.deletes, restoration),
             None => SparedLeftovers::default(),
         };
-        spared.add_those_without_consent(&plan.deletes, &self.allowed_leftovers);
+        spared.add_those_without_consent(plan, &self.allowed_leftovers);
         spared.add_held(plan, &self.held_by_leftovers);
 
         let warnings = plan.warnings_of_leftovers(&spared);

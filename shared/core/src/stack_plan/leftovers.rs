@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::companions::works_on;
+use super::identity;
 use super::ownership::Remnant;
 use super::provenance::fingerprint;
 use super::restoration::{Restoration, identity_of};
@@ -71,14 +72,16 @@ impl SparedLeftovers {
     }
 
     /// Also spares the deletes that [need a consent](needs_consent) and are not among the `allowed` ones, and those that wait for them.
-    pub fn add_those_without_consent(&mut self, deletes: &[Step], allowed: &[ResourceAddress]) {
+    pub fn add_those_without_consent(&mut self, plan: &Plan, allowed: &[ResourceAddress]) {
+        let deletes = &plan.deletes;
+
         // What is decided about a resource also holds for the companion that empties it.
         let empties_one_of = |state: &ResourceState, is_target: &dyn Fn(&Step) -> bool| {
             let mut targets =
                 deletes.iter().filter(|step| is_target(step)).filter_map(|step| step.before.as_ref());
             targets.any(|target| works_on(state, target))
         };
-        let is_allowed = |step: &Step| allowed.contains(&step.address);
+        let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_remnant(step);
 
         let spared = with_waiting(deletes, |step, state| {
             let lacks_consent = || !is_allowed(step) && !empties_one_of(state, &is_allowed);
@@ -164,12 +167,26 @@ impl Plan {
 
     /// Whether a delete is that of an earlier resource of a logical id which may get another one in this plan.
     fn may_revive(&self, delete: &Step) -> bool {
-        let gets_other_resource = |step: &Step| {
-            step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
-        };
         let mut steps = self.applies.iter().filter(|step| step.id == delete.address);
 
-        delete.id != delete.address && delete.provisioner.can_import() && steps.any(gets_other_resource)
+        delete.id != delete.address && delete.provisioner.can_import() && steps.any(may_get_other_resource)
+    }
+
+    /// Whether a delete is that of what a failed create has left, and a create of the plan may need its name. No deploy has put such a
+    /// resource to use, and the create cannot succeed while it exists.
+    fn needs_name_of_remnant(&self, delete: &Step) -> bool {
+        let Some(left) = &delete.before else { return false };
+        if delete.id == delete.address || Remnant::of(left).is_none() || is_custom(left.type_name()) {
+            return false;
+        }
+
+        let taken = identity::identities(&delete.address, left);
+        let may_collide = |step: &Step| {
+            let wanted = identity::described(&step.type_name, &step.desired);
+            wanted.iter().any(|wanted| taken.contains(&wanted.identity))
+                || step.type_name == left.type_name() && self.has_unknown_name(&step.id)
+        };
+        self.applies.iter().filter(|step| may_get_other_resource(step)).any(may_collide)
     }
 
     /// Returns the step that the plan has for an earlier resource.
@@ -204,6 +221,10 @@ impl Plan {
         }
         warnings
     }
+}
+
+fn may_get_other_resource(step: &Step) -> bool {
+    step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
 }
 
 /// Whether the delete of a resource was refused, and another try could lose something. The app may still use a bucket by its name,
