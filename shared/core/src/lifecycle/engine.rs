@@ -129,7 +129,11 @@ pub(super) type Locked = Vec<OwnedMutexGuard<()>>;
 
 impl<'h> Engine<'h> {
     /// `found` is the journal as the invocation has found it.
-    pub fn new(host: &'h dyn Host, settings: Settings, found: &Journal) -> Self {
+    pub fn new(host: &'h dyn Host, mut settings: Settings, found: &Journal) -> Self {
+        // Each invocation begins this wait anew, so one that is longer than an invocation would never end.
+        let time_left = settings.budget.ends.since(host.now());
+        settings.permission_delay = settings.permission_delay.min(time_left / 2);
+
         Self {
             host,
             settings,
