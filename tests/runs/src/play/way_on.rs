@@ -8,9 +8,11 @@ use super::Player;
 use crate::app::{Edit, Resource, Role, STACKS, Setting, Stack, StackName, app_of, is_nested, things};
 use crate::aws::cloud::{Refusal, queue_url};
 use crate::aws::region_of;
+use crate::aws::types::{ROLE_POLICY, id_of};
 use crate::check::{Invariant, Reason, Violation};
 use crate::history::Deploy;
 use crate::run::{Failure, Run};
+use crate::synthesis::things::template;
 
 /// An app that was live.
 pub struct LiveApp {
@@ -105,7 +107,8 @@ impl Player<'_> {
 
             let mut next = with_hint(&deploy, &failure.hint);
             if next.adopts_resources
-                && let Some(namesake) = self.namesake(&run, failure)
+                && let Some(namesake) =
+                    self.namesake(&run, failure).or_else(|| self.retained_policy(&run, failure))
                 && !next.namesakes.contains(&namesake)
             {
                 next.namesakes.push(namesake);
@@ -138,6 +141,20 @@ impl Player<'_> {
             }
         }
         None
+    }
+
+    /// Returns the place of the policy that a run could not create because its stack has left one of that name on a role, and the name.
+    fn retained_policy(&self, run: &Run, failure: &Failure) -> Option<(StackName, String, String)> {
+        let [_, logical_id, _, identifier, ..] = failure.message.split('`').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let (policy_name, _) = identifier.split_once('|')?;
+
+        let stack = self.checker.things.left_by(&id_of(ROLE_POLICY, identifier))?;
+        let template = template(self.apps.stacks.get(&stack)?.things.as_ref()?);
+        let is_policy = template["Resources"][logical_id]["Type"] == "AWS::IAM::Policy";
+        (is_policy && run.intent.stacks.contains(&stack))
+            .then(|| (stack, logical_id.to_owned(), policy_name.to_owned()))
     }
 
     /// Returns the physical id that the last run was to give a resource with a fixed name.

@@ -67,6 +67,11 @@ impl Ledger {
         self.entries.iter().filter(|(_, entry)| entry.owner == Some(stack)).map(|(id, _)| id).collect()
     }
 
+    /// Returns the stack that has left a thing in AWS, unless it has an owner again.
+    pub fn left_by(&self, id: &str) -> Option<StackName> {
+        self.entries.get(id).filter(|entry| entry.owner.is_none())?.former_owner
+    }
+
     /// Returns the id of the thing that has the name of one with these properties.
     pub(super) fn namesake(&self, type_name: &str, properties: &Value) -> Option<String> {
         let name = unique_name(type_name, properties)?;
