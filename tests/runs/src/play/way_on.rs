@@ -150,7 +150,7 @@ impl Player<'_> {
         };
         let (policy_name, _) = identifier.split_once('|')?;
 
-        let stack = self.checker.things.left_by(&id_of(ROLE_POLICY, identifier))?;
+        let stack = self.checker.things.last_owner(&id_of(ROLE_POLICY, identifier))?;
         let template = template(self.apps.stacks.get(&stack)?.things.as_ref()?);
         let is_policy = template["Resources"][logical_id]["Type"] == "AWS::IAM::Policy";
         (is_policy && run.intent.stacks.contains(&stack))

@@ -67,9 +67,10 @@ impl Ledger {
         self.entries.iter().filter(|(_, entry)| entry.owner == Some(stack)).map(|(id, _)| id).collect()
     }
 
-    /// Returns the stack that has left a thing in AWS, unless it has an owner again.
-    pub fn left_by(&self, id: &str) -> Option<StackName> {
-        self.entries.get(id).filter(|entry| entry.owner.is_none())?.former_owner
+    /// Returns the stack that has had a thing last. After a stopped run, the ledger does not know whether it still has it.
+    pub fn last_owner(&self, id: &str) -> Option<StackName> {
+        let entry = self.entries.get(id)?;
+        entry.owner.or(entry.former_owner)
     }
 
     /// Returns the id of the thing that has the name of one with these properties.
