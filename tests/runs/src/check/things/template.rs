@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cdkd_core::run::steps::apply::{DoneStep, Work};
 use serde_json::{Value, json};
 
 use super::Report;
@@ -103,6 +104,12 @@ fn may_differ(report: &Report, logical_id: &str, type_name: &str) -> bool {
     is_warned && (type_name == KEYED || !schema_of(type_name).write_only.is_empty() && type_name != TABLE)
 }
 
+/// An import leaves a policy on the roles that have it, and warns that the next deploy writes it.
+fn is_imported_policy(report: &Report, logical_id: &str, resource: &Value) -> bool {
+    let is_import = |step: &DoneStep| step.logical_id == logical_id && step.operation == Work::Adopt;
+    text(resource, "Type") == POLICY && report.steps.iter().any(is_import)
+}
+
 impl Ledger {
     pub(super) fn check_template(&mut self, report: &Report) -> Checked {
         let look_up = |name: &str| json!(report.values.get(name));
@@ -112,6 +119,9 @@ impl Ledger {
         for (logical_id, resource) in resources(&report.template) {
             for (type_name, properties) in wanted(logical_id, resource, &look_up) {
                 let Some(id) = self.claim(report, logical_id, type_name, &properties) else {
+                    if is_imported_policy(report, logical_id, resource) {
+                        continue;
+                    }
                     let (invariant, what) = success("a thing of the template is missing");
                     return Err(Violation::new(invariant, what, &format!("{logical_id} lacks {properties}")));
                 };
