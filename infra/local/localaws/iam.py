@@ -212,6 +212,14 @@ def install() -> None:
 
     iam_evaluator._resolve_condition_key = resolve_condition_key
 
+    lambda_action = iam_actions._lambda_action
+
+    def action_of_lambda(method: str, path: str) -> Any:
+        action = lambda_action(method, path)
+        return "GetFunctionConcurrency" if (method, action) == ("GET", "PutFunctionConcurrency") else action
+
+    iam_actions._lambda_action = action_of_lambda
+
     original = iam_actions.extract_resource_arn
 
     def extract_resource_arn(service: str, method: str, path: str, headers: dict[str, str], body: bytes,
