@@ -96,7 +96,13 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
             None => schema::identifier(&schema, &step.desired)?,
         };
         let is_known = !identifier.contains("(known after");
-        let is_needed = is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept);
+        let is_freed = plan.applies.iter().any(|other| {
+            other.type_name == step.type_name
+                && other.identifier.as_deref() == Some(&identifier)
+                && other.deletes_early()
+        });
+        let is_needed =
+            is_new && is_name && is_known && !is_freed && !step.before.as_ref().is_some_and(is_kept);
         is_needed.then_some(FixedName { step, name, identifier: identifier.into() })
     };
     plan.applies.iter().filter_map(of_step).collect()

@@ -377,6 +377,12 @@ impl Plan {
 }
 
 impl Step {
+    /// Whether the step may delete its resource before the clean-up, to make room for the replacement. No type with data needs that.
+    pub(crate) fn deletes_early(&self) -> bool {
+        let is_first = |old| is_deleted_first(self.policy, old, &self.type_name);
+        self.removes() && self.before.as_ref().is_some_and(is_first)
+    }
+
     /// Whether the resource from before the step is among the resource states of a record, or among its pending deletes
     /// `waiting`.
     pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {

@@ -4,14 +4,7 @@ use super::{RunPlan, StackPlan};
 use crate::input::triggers::RollbackTriggers;
 use crate::resource_types::facts;
 use crate::schema;
-use crate::stack_plan::{Operation, Step, is_deleted_first, update_route};
-
-/// Whether a step may delete its resource before the alarms are watched, to make room for the replacement. No type with data
-/// needs that.
-fn deletes_early(step: &Step) -> bool {
-    let is_first = |old| is_deleted_first(step.policy, old, &step.type_name);
-    step.removes() && step.before.as_ref().is_some_and(is_first)
-}
+use crate::stack_plan::{Operation, Step, update_route};
 
 /// Returns the properties that a step sets for the first time, and that no update can remove again.
 fn irremovable(step: &Step) -> Vec<String> {
@@ -62,7 +55,7 @@ impl StackPlan {
     fn lasting_changes(&self) -> Vec<String> {
         let warning = |step: &Step| {
             let address = &step.address;
-            if deletes_early(step) {
+            if step.deletes_early() {
                 return Some(format!(
                     "a replacement of `{address}` deletes it first, so after an alarm it can only be created anew"
                 ));
@@ -78,8 +71,9 @@ impl StackPlan {
         let mut warnings: Vec<String> = self.plan().applies.iter().filter_map(warning).collect();
         if self.record().is_staged() {
             warnings.push(format!(
-                "an alarm cannot undo what an earlier run has changed in {} before it ended; `cdkdctl rollback` can",
-                self.key()
+                "an alarm cannot undo what an earlier run has changed in {} before it ended; `cdkdctl rollback {}` can",
+                self.key(),
+                self.key().stack
             ));
         }
         warnings
