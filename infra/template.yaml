@@ -263,6 +263,7 @@ Conditions:
     - !Not [!Equals [!Ref AWS::Region, ca-west-1]]
     - !Not [!Equals [!Ref AWS::Region, mx-central-1]]
   HasGarbageSchedule: !Not [!Equals [!Ref GarbageSchedule, "off"]]
+  HasNoticeTopic: !Not [!Equals [!Ref NoticeTopic, ""]]
   HasAlarmTopic: !Not [!Equals [!Ref AlarmTopic, ""]]
 
 Resources:
@@ -1320,7 +1321,7 @@ Resources:
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               - Sid: Documents
                 Effect: Allow
-                Action: [s3:GetObject, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
+                Action: [s3:GetObject, s3:GetObjectVersion, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
                 Resource:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*
@@ -1337,6 +1338,11 @@ Resources:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-settling/${StatePrefix}/*
                     - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # An object in the uploads bucket cancels a deploy.
+              - Sid: Cancellations
+                Effect: Allow
+                Action: [s3:GetObject, s3:ListBucket]
+                Resource: [!GetAtt UploadsBucket.Arn, !Sub "${UploadsBucket.Arn}/cancellations/*"]
               - Sid: Run
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
@@ -1528,7 +1534,7 @@ Resources:
               # that imports and which exports it withdraws. It also updates the index of exports.
               - Sid: Documents
                 Effect: Allow
-                Action: [s3:GetObject, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
+                Action: [s3:GetObject, s3:GetObjectVersion, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
                 Resource:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*
@@ -1539,6 +1545,11 @@ Resources:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-templates/${StatePrefix}/*
                     - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # An object in the uploads bucket cancels a deploy.
+              - Sid: Cancellations
+                Effect: Allow
+                Action: [s3:GetObject, s3:ListBucket]
+                Resource: [!GetAtt UploadsBucket.Arn, !Sub "${UploadsBucket.Arn}/cancellations/*"]
               - Sid: Run
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
@@ -1707,6 +1718,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/cdkd-templates/${StatePrefix}/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # An object in the uploads bucket cancels a deploy.
+              - Sid: Cancellations
+                Effect: Allow
+                Action: [s3:GetObject, s3:ListBucket]
+                Resource: [!GetAtt UploadsBucket.Arn, !Sub "${UploadsBucket.Arn}/cancellations/*"]
               - Sid: Run
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
@@ -1780,6 +1796,7 @@ Resources:
                   - cloudformation:UpdateResource
                   - cloudformation:DeleteResource
                   - cloudformation:GetResourceRequestStatus
+                  - cloudformation:CancelResourceRequest
                   - cloudformation:ListResourceRequests
                   - cloudformation:ListResources
                   - cloudformation:DescribeType
@@ -2293,7 +2310,7 @@ Resources:
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               - Sid: Records
                 Effect: Allow
-                Action: s3:GetObject
+                Action: [s3:GetObject, s3:GetObjectVersion]
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
@@ -2303,6 +2320,11 @@ Resources:
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/_index/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # Reports a state record that somebody has deleted or replaced.
+              - !If
+                - HasNoticeTopic
+                - {Sid: Notices, Effect: Allow, Action: sns:Publish, Resource: !Ref NoticeTopic}
+                - !Ref AWS::NoValue
               - Sid: Queue
                 Effect: Allow
                 Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
@@ -2331,6 +2353,7 @@ Resources:
           CDKD_STATE_BUCKET: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
           CDKD_STATE_PREFIX: !Ref StatePrefix
           CDKD_RUNS_BUCKET: !Ref RunsBucket
+          CDKD_NOTICE_TOPIC: !Ref NoticeTopic
 
   RebuildIndexSource:
     Type: AWS::Lambda::EventSourceMapping
@@ -2444,7 +2467,7 @@ Resources:
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               - Sid: Documents
                 Effect: Allow
-                Action: [s3:GetObject, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
+                Action: [s3:GetObject, s3:GetObjectVersion, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
                 Resource:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*
@@ -2968,7 +2991,7 @@ Resources:
                 Resource: "*"
               - Sid: Records
                 Effect: Allow
-                Action: s3:GetObject
+                Action: [s3:GetObject, s3:GetObjectVersion]
                 Resource: !Sub
                   - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]

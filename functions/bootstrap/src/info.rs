@@ -10,6 +10,7 @@ use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::error::Cause;
 use cdkd_core::name::Region;
+use cdkd_core::revision::lost::WITHOUT_STATE_BUCKET;
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
             Code::BucketUnavailable,
             format!("the state bucket `{}` does not exist", settings.state_bucket),
         )
-        .hint("start this function with `{}`: it creates the bucket, and asset storage for the region")
+        .hint(WITHOUT_STATE_BUCKET)
         .detail("bucket", settings.state_bucket.as_str()));
     };
     let records = invocation.estate.list().await?.records;

@@ -78,10 +78,10 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         }
         observations.set(&resource, observed_of(&resource, &model));
     }
-    let deleted = states.iter().filter(|(_, state)| state.is_none()).filter_map(|(id, _)| {
-        let state = records.record.resource(id)?;
-        Some(((*id).to_owned(), serde_json::json!({ state.type_name(): state.generated_name()? })))
-    });
+    let deleted = states
+        .iter()
+        .filter(|(_, state)| state.is_none())
+        .filter_map(|(id, _)| Some(((*id).to_owned(), records.record.resource(id)?.former_names()?)));
     let former_names: Vec<_> = deleted.collect();
     let change = |(logical_id, state): (&ResourceAddress, Option<ResourceState>)| match state {
         Some(state) => Change::Put { address: logical_id.to_owned(), state },

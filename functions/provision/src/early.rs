@@ -154,7 +154,7 @@ impl Rollback {
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.outcome))
     }
 
-    fn has_had_turn(&self) -> bool {
+    pub fn has_had_turn(&self) -> bool {
         self.outcome == UnfinishedState::RolledBack
     }
 
@@ -167,7 +167,9 @@ impl Rollback {
     ) -> Result<Worked> {
         let session = host.exports.session;
         let error = self.error.clone();
-        if !config.deploy()?.options.rollback {
+        if !config.deploy()?.options.rollback
+            && session.invocation.runs.cancelled_at(&session.run).await.is_none()
+        {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         }
         if self.is_needed {

@@ -3,6 +3,7 @@
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, UndoScope, Worked};
+use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::PlannedStack;
@@ -11,7 +12,8 @@ use cdkd_core::run::steps::alarm_monitoring::error_of_stack;
 use cdkd_core::run::steps::apply::is_raised;
 use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
-use cdkd_core::run::{RunOperation, StackRef};
+use cdkd_core::run::{RunOperation, StackRef, cancellation};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result, stack_plan};
 
 use crate::early;
@@ -35,18 +37,29 @@ pub(crate) async fn work(
     job: &Job<'_>,
     stack: &StackRef,
 ) -> Result<Worked> {
-    let Session { run, key, .. } = host.exports.session;
+    let Session { invocation, run, key, .. } = host.exports.session;
 
     match job {
-        // All stacks of a run are recovered in one state, so only the error can say which has failed.
-        Job::Recover => engine
-            .recover()
-            .await
-            .map_err(|error| error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())),
+        Job::Recover => {
+            // A rollback is going to undo what these calls do, so it does not wait for their success.
+            if config.deploy().is_ok_and(|task| task.kind == RunKind::Rollback) {
+                engine.give_up_calls(Timestamp::MAX);
+            }
+
+            // All stacks of a run are recovered in one state, so only the error can say which has failed.
+            let recovered = engine.recover().await;
+            recovered.map_err(|error| {
+                error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())
+            })
+        }
         Job::Apply => Box::pin(apply(engine, host, config, stack)).await,
         Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
         Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
-        Job::Undo(scope) => Box::pin(undo(engine, host, config, stack, error_of_stack(), *scope)).await,
+        Job::Undo(scope) => {
+            let is_cancelled = invocation.runs.cancelled_at(run).await.is_some();
+            let error = if is_cancelled { cancellation::error() } else { error_of_stack() };
+            Box::pin(undo(engine, host, config, stack, error, *scope)).await
+        }
         Job::PublishProxy => match Box::pin(publish_proxy(host, config, stack, job)).await {
             Ok(_) => Ok(Worked::Done { deletes: 0 }),
             Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
@@ -155,7 +168,16 @@ async fn delete_left_over(
     stack: &StackRef,
 ) -> Result<Worked> {
     let exports = &host.exports;
-    let planned = Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)).await?;
+    let Session { invocation, run, .. } = exports.session;
+    let (planned, cancelled_at) = futures::join!(
+        Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)),
+        invocation.runs.cancelled_at(run)
+    );
+    let planned = planned?;
+    if cancelled_at.is_some() {
+        return Err(cancellation::error());
+    }
+
     let plan = &planned.plan;
     exports.withdraw_held(stack, &plan.coordination.exports_kept_until_clean_up).await?;
 

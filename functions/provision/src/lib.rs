@@ -16,6 +16,7 @@
 //! [`cdkd_core::lifecycle`] makes all decisions, and this function connects it to AWS.
 
 mod alarm_monitoring;
+mod cancellation;
 mod context;
 mod diagnosis;
 mod early;

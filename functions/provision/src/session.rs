@@ -17,6 +17,7 @@ use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef, stack_role};
 use cdkd_core::timestamp::Timestamp;
 
+use crate::cancellation::while_watching;
 use crate::context::Context;
 use crate::host::AwsHost;
 use crate::jobs::{Job, work};
@@ -61,7 +62,9 @@ pub(crate) async fn in_session(
 
         let continues = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
         let reporter = Reporter::new(session, &engine.log, continues);
-        let worked = reporter.follow(Box::pin(work(&engine, &host, &config, job, stack))).await;
+        let working =
+            while_watching(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
+        let worked = reporter.follow(Box::pin(working)).await;
 
         // The record has to say what is true, even after a failure.
         let mut records = host.exports.records.lock().await;

@@ -167,8 +167,15 @@ struct Target<'l> {
 }
 
 impl<'l> Target<'l> {
-    fn before(attempts: Attempts<'l>) -> Self {
-        Self { point: attempts.first().point(true), undone_runs: attempts.notices(), attempts }
+    async fn before(
+        attempts: Attempts<'l>,
+        invocation: &Invocation,
+        log: &'l Log,
+        named: &NamedStacks,
+    ) -> Result<Self> {
+        let mut undone_runs = attempts.notices();
+        undone_runs.extend(attempts.notice_of_live_release(named, log, &invocation.state).await?);
+        Ok(Self { point: attempts.first().point(true), undone_runs, attempts })
     }
 }
 
@@ -178,19 +185,21 @@ async fn target<'l>(
     input: &DeployInput,
     rollback_to: &str,
 ) -> Result<Target<'l>> {
+    let stacks = &NamedStacks::of(input);
     if rollback_to != PREVIOUS {
-        let search = CommitSearch { app: input.app_name.as_deref(), stacks: &NamedStacks::of(input) };
+        let search = CommitSearch { app: input.app_name.as_deref(), stacks };
         let (run, point) = log.find(&search.resolve(rollback_to, log, &invocation.state).await?)?;
         let named = (run, invocation.state.summary(run).await?);
         if point.is_before
-            && let Some(attempts) = Attempts::beginning_with(&named, log, &invocation.state).await?
+            && let Some(attempts) = Attempts::beginning_with(&named, stacks, log, &invocation.state).await?
         {
-            return Ok(Target::before(attempts));
+            return Target::before(attempts, invocation, log, stacks).await;
         }
         return Ok(Target { attempts: Attempts::only(named), point, undone_runs: Vec::new() });
     }
 
-    LastDeploy::of(input).find(log, &invocation.state).await.map(Target::before)
+    let attempts = LastDeploy::of(input).find(log, &invocation.state).await?;
+    Target::before(attempts, invocation, log, stacks).await
 }
 
 /// Returns the stacks that go back, and a warning for each stack of the target deploy that does not.

@@ -12,11 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::Invocation;
+use cdkd_aws::clients::topics::publish;
 use cdkd_aws::store::estate::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::extract::UnindexedRecord;
 use cdkd_core::references::index::Index;
+use cdkd_core::render::notice::Notice;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
@@ -54,6 +57,7 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 
     for (region, keys) in by_region {
         let (read, updated) = update_region(&region, &keys, invocation).await;
+        report_lost(&keys, &read, invocation).await;
         let unreadable: BTreeMap<RecordKey, Error> =
             read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
 
@@ -72,6 +76,29 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
         // An event that came without the queue has no message to report, so the invocation fails.
         Some(error) if response.batch_item_failures.is_empty() => Err(error),
         _ => Ok(json!(response)),
+    }
+}
+
+/// Sends a notice for each stack whose record somebody has deleted or replaced. The index does not depend on that, so a failure is
+/// only logged.
+async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation) {
+    let Some(topic) = &invocation.settings.notice_topic else { return };
+    let replaced = read.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
+    let doubtful = gone(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
+
+    for root in doubtful.map(|key| lock_of(&key)).collect::<BTreeSet<_>>() {
+        let sent = match invocation.state.lost_records().of_stack(&root).await.as_deref() {
+            Ok([]) => Ok(()),
+            Ok([lost, ..]) => publish(invocation, topic, &Notice::for_lost_record(lost)).await,
+            Err(error) => Err(error.clone()),
+        };
+        if let Err(error) = sent {
+            tracing::warn!(
+                error = error.message(),
+                stack = root.stack.as_str(),
+                "a lost record may not be reported"
+            );
+        }
     }
 }
 

@@ -5,13 +5,13 @@
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
-use cdkd_core::Result;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::plan::Timing;
+use cdkd_core::run::plan::{RunPlan, Timing};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::{Error, Result};
 
 use crate::prepare::{PrepareResponse, find_unchanged};
 use crate::read::NO_JOURNAL;
@@ -49,7 +49,8 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
     if is_unfinished
         || unchanged.stacks.len() < stacks.len()
         || survey::verdict(invocation, &view, &plan, Timing::Ahead).await?.check().is_err()
-        || is_busy(invocation, &keys).await?
+        || futures::try_join!(is_busy(invocation, &keys), has_failure_in_history(invocation, &plan))?
+            != (false, false)
     {
         // A run asks CloudFormation for its exports only once (requirement E14).
         return Ok(view.keep_foreign_exports(run.clone()).await?.into());
@@ -59,6 +60,19 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
         ..run.into()
     })
+}
+
+/// Whether the last deploy of a stack has failed, so that this one has to note its success. Fails if a record is lost.
+async fn has_failure_in_history(invocation: &Invocation, plan: &RunPlan<'_>) -> Result<bool> {
+    let lost_records = invocation.state.lost_records();
+    let answers = each(&plan.stacks, |stack| async move {
+        let traces = lost_records.traces(stack.key()).await?;
+        if traces.contradict(Some(stack.record())) {
+            lost_records.refuse(stack.key()).await?;
+        }
+        Ok(traces.has_failure())
+    });
+    Ok(Error::collect(answers.await)?.contains(&true))
 }
 
 /// Whether one of the stacks has a lock or a journal, or any run waits in line.

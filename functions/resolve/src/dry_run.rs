@@ -87,6 +87,7 @@ async fn save(invocation: &Invocation, plan: &SavedPlan) -> Result<String> {
 /// Plans the deletes of all stacks.
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run) -> Result<ExecutionOutput> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
+    Error::collect(each(&config.stacks(), |key| invocation.state.lost_records().refuse(key)).await)?;
     let plan = Box::pin(plans::destroy(invocation, &config)).await?;
     let view = View::new(invocation);
     let survey = Box::pin(Survey::take(invocation, &view, &plan, Timing::Ahead)).await?;

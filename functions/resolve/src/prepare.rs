@@ -16,6 +16,7 @@ use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::queue::order::id;
+use cdkd_core::run::steps::apply::Done;
 use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
 use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
@@ -85,6 +86,13 @@ pub(crate) async fn deploy(
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
+    }
+
+    // A stack that is as the app wants it has no commit, which would note the success.
+    for Deployment { stack, .. } in plan.deployments() {
+        if stack.has_failed_deploy && unchanged.of(stack.key()).is_some() {
+            invocation.state.revisions(stack.key()).clear_failure().await?;
+        }
     }
 
     // A stack without its assets is going to fail, so that early creates would only have to be undone.
@@ -170,9 +178,9 @@ pub(crate) async fn find_unchanged(
             .evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned))
             .await;
 
-        // A stack whose assets could not be published needs its turn, because that reports the error.
-        let idle =
-            if given.documents.contains_key(UnpublishedAssets::NAME) { None } else { idle.ok().flatten() };
+        // Only its turn reports that the assets of a stack could not be published, and what its recovery has found.
+        let has_report = given.documents.contains_key(UnpublishedAssets::NAME) || Done::count(given) > 0;
+        let idle = if has_report { None } else { idle.ok().flatten() };
         if certainty.add(stack, planned, idle.is_some()) {
             unchanged.stacks.extend(idle);
         }

@@ -45,12 +45,23 @@ pub(crate) async fn stack(
     // A dry run skips the step `begin`, and so has no document of it.
     let read_begun =
         async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
-    let (mut inputs, (stored, journal), begun, fetched) = futures::try_join!(
+    // `begin` has compared the records with the history, and `check` does so at its end.
+    let lost_records = invocation.state.lost_records();
+    let lists_history = run.dry_run && stack.journal != Some(NO_JOURNAL);
+    let read_traces =
+        async { if lists_history { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
+    let (mut inputs, (stored, journal), begun, fetched, traces) = futures::try_join!(
         Box::pin(documents.inputs(config, &key)),
         Box::pin(stored_records(invocation, run, &key, stack.journal)),
         read_begun,
         revisions.read_ahead(stack.revision.as_ref()),
+        read_traces,
     )?;
+
+    if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored.root().is_none() {
+        lost_records.refuse(&key).await?;
+    }
+    lost_records.check(&key, &stored, traces.as_ref()).await?;
     let mut found = with_changes(&key, &stored, journal.changes);
 
     // The revision says what the stack was last deployed from.
@@ -69,6 +80,7 @@ pub(crate) async fn stack(
 
     // `begin` may have extended the expiry in the record. The plan has to compare with the one before.
     let begun_at = begun.as_ref().map_or(Timestamp::EPOCH, |begun| begun.at);
+    let has_failed_deploy = begun.as_ref().is_some_and(|begun| begun.has_failed_deploy);
     let earlier_expiry = begun.as_ref().and_then(|begun| begun.earlier_expiry);
     if let (Some(root), Some(expires_at)) = (&mut found.root, earlier_expiry) {
         root.set_expiry(expires_at);
@@ -105,6 +117,7 @@ pub(crate) async fn stack(
     stack.restore_responses();
 
     stack.begun_at = begun_at;
+    stack.has_failed_deploy = has_failed_deploy;
     stack.has_extended_expiry = earlier_expiry.is_some();
     stack.routing = invocation.settings.routing(&key, Some(config));
     stack.on_export_change = task.options.on_export_change;

@@ -1,6 +1,6 @@
 //! Fetches what the core has to know about the account to [judge](cdkd_core::run::plan::judge) a plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cdkd_aws::clients::{alarms, reviewer};
@@ -76,6 +76,12 @@ impl<'v> Survey<'v> {
         } else {
             for region in &required.regions {
                 survey.regions.push(view.extracts_of(region).await?);
+            }
+        }
+
+        if required.locks {
+            for region in plan.stacks.iter().map(|stack| &stack.key().region).collect::<BTreeSet<_>>() {
+                survey.regions.push(view.missing_extracts(region).await?);
             }
         }
 

@@ -11,11 +11,12 @@ use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::queue::order::id;
+use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
 use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::steps::stage::Staged;
 use cdkd_core::run::steps::turn::plan_destroy;
-use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::run::{Document as _, Run, StackRef, cancellation};
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 
@@ -46,6 +47,11 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     };
     let mut deployment =
         Box::pin(plan(invocation, run, stack, &config, &prepared_stack, &staged, &dropped)).await?;
+
+    let has_waited = settings::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
+    if has_waited && invocation.runs.cancelled_at(run).await.is_some() {
+        return Err(cancellation::error().detail("outcome", UnfinishedState::NotStarted.name()));
+    }
 
     // `prepare` has judged the run and added it to the log. A run that has skipped that step needs both here.
     let mut summary = None;

@@ -22,6 +22,7 @@
 //! | `finish` | writes the result, and returns the response of the execution |
 //! | `convert` | takes stacks over from a newer version of the cdkd command line tool |
 //! | `unlock` | breaks a lock for a person |
+//! | `restore` | brings back a lost record for a person |
 //! | `sweep` | unlocks the stacks of one execution, or of any, that ended without doing so |
 //! | `notify` | tells topics that a run has ended |
 //!
@@ -47,14 +48,14 @@ use serde_json::{Value, json};
 use crate::ending::{abort, finish, notify};
 use crate::locking::line::Line;
 use crate::locking::{begin, early, turn, unlock};
-use crate::saving::{alarm_monitoring, commit, convert, moves, stage};
+use crate::saving::{alarm_monitoring, commit, convert, moves, restore, stage};
 use crate::scheduled::sweep;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
 const AT_ONCE: usize = 40;
 /// The hint for a payload that cannot be read.
 const ACTIONS: &str = "`action` is one of reservePlace, joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, \
-    publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
+    publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, restore, sweep, notify";
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "camelCase")]
@@ -101,6 +102,7 @@ enum Payload {
     Finish(finish::Payload),
     Convert(convert::Payload),
     Unlock(StackRef),
+    Restore(restore::Payload),
     Sweep(sweep::Payload),
     Notify(notify::Payload),
 }
@@ -117,6 +119,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // People invoke these actions too, and may misspell a field. The state machines write the payloads of all others.
     let warnings = match payload["action"].as_str() {
         Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
+        Some("restore") => check_fields(&payload, &forms::RESTORE)?,
         Some("sweep") => check_fields(&payload, &forms::SWEEP)?,
         Some("notify") => check_fields(&payload, &forms::NOTIFY)?,
         Some(_) => Vec::new(),
@@ -177,6 +180,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
 
         // A person, an event or the schedule asks for these.
         Payload::Unlock(stack) => respond(&unlock::unlock(&stack, invocation).await?),
+        Payload::Restore(payload) => respond(&Box::pin(restore::restore(payload, invocation)).await?),
         Payload::Sweep(payload) => respond(&sweep::sweep(payload, invocation).await?),
         Payload::Notify(payload) => respond(&notify::notify(payload, invocation).await?),
     }

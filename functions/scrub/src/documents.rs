@@ -13,6 +13,7 @@ use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::clean::SecretVersions;
 use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
 use cdkd_core::scrub::{record, template};
+use cdkd_core::text::quoted;
 use cdkd_core::value::Secret;
 use cdkd_core::{Code, Error, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -279,7 +280,21 @@ pub(crate) fn parsed(
     record: serde_json::Result<Map<String, Value>>,
 ) -> Result<Map<String, Value>> {
     record.map_err(|error| {
-        Error::new(Code::InvalidState, format!("`{}` is not a record: {error}", object.key))
-            .hint("restore an earlier version of the object, or delete it if the stack is gone")
+        let key = &object.key;
+        let Some(version) = object.version.as_deref().filter(|_| !object.current) else {
+            return Error::new(Code::InvalidState, format!("`{key}` is not a record: {error}")).hint(
+                "bring the record back with `cdkdctl state restore STACK`, or delete it if the stack is gone",
+            );
+        };
+
+        let delete = format!(
+            "aws s3api delete-object --bucket STATE-BUCKET --key {} --version-id {}",
+            quoted(key),
+            quoted(version)
+        );
+        let message = format!(
+            "the earlier version `{version}` of `{key}` is not a record ({error}); delete it with `{delete}`"
+        );
+        Error::new(Code::InvalidState, message).hint("nobody can tell which secrets that version has")
     })
 }

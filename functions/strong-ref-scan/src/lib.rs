@@ -11,14 +11,16 @@ mod step;
 use cdkd_aws::Invocation;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{ExportName, RecordKey};
+use cdkd_core::revision::restore::LossReport;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Payload {
     Graph { action: Graph, format: Option<String> },
+    Lost { action: Lost },
     Scan { stack: String, region: String, exports: Option<Vec<ExportName>> },
 }
 
@@ -28,12 +30,20 @@ enum Graph {
     Graph,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Lost {
+    Lost,
+}
+
 /// Returns `{consumers: [], warnings, readers?}` for `{stack, region, exports?}`, or fails with an error that names the
 /// consumers.
 ///
 /// Returns `{stacks, warnings}` for `{"action": "graph", format?}`, or the text as `{format, graph}` for
 /// `dot`, `mermaid` and `html`. Instead of a response that is too large, returns its place in the runs bucket
 /// as `{answer, bucket}`.
+///
+/// Returns `{lost: [{stack, region, problem}]}` for `{"action": "lost"}`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     // Only a state machine sends a run.
     if payload.get("run").is_some() {
@@ -52,6 +62,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let response = match payload {
         Payload::Graph { action: Graph::Graph, format } => {
             graph::graph(&invocation, format.as_deref()).await?
+        }
+        Payload::Lost { action: Lost::Lost } => {
+            let estate = invocation.estate.list().await?;
+            let lost = Box::pin(invocation.state.lost_records().all(&estate)).await?;
+            json!({ "lost": lost.iter().map(LossReport::from).collect::<Vec<_>>() })
         }
         Payload::Scan { stack, region, exports } => {
             let producer = RecordKey::parse(&stack, &region)?;

@@ -102,6 +102,11 @@ impl Settings {
         })
     }
 
+    /// Returns the name of the bucket to which people and pipelines write.
+    pub fn uploads_bucket(&self) -> String {
+        format!("cdkd-uploads-{}-{}", self.account, self.region)
+    }
+
     /// Returns the name of the bucket to which the handlers of custom resources in another region respond.
     pub fn responses_bucket(&self, region: &Region) -> Option<String> {
         (*region != self.region).then(|| format!("cdkd-responses-{}-{region}", self.account))

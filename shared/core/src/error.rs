@@ -137,6 +137,8 @@ codes! {
     UnsupportedStateVersion: Refused,
     /// The `state.json` of a stack, or a document beside it, cannot be parsed.
     InvalidState: Refused,
+    /// The `state.json` of a stack is missing, is that of another stack, or is older than what cdkd has written last.
+    StateRecordLost: Refused,
     /// The marker that names the asset storage of a region cannot be understood.
     InvalidBootstrapMarker: Refused,
     /// The asset storage that the marker of a region names does not exist.
@@ -159,6 +161,8 @@ codes! {
     RefusedByRule: Refused,
     /// An alarm that a deploy watches is in the state `ALARM`, or does not exist.
     AlarmTriggered: Refused,
+    /// Somebody has cancelled the deploy.
+    Cancelled: Refused,
     /// The history of a stack does not lead back to the deploy that a rollback asks for.
     CannotRollBack: Refused,
     /// A resource cannot get another logical id or stack, or an earlier move has to be finished first.

@@ -55,6 +55,15 @@ impl Provider for CloudControlProvider<'_> {
         Box::pin(self.progress(None, request_token))
     }
 
+    fn cancel<'a>(&'a self, request_token: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move {
+            // The request may just have ended.
+            if let Err(refused) = self.0.cloud.cancel(request_token).await {
+                tracing::warn!(code = refused.code, "a request could not be cancelled");
+            }
+        })
+    }
+
     fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
         self.0.diagnose(intent, failure)
     }

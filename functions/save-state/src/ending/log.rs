@@ -7,8 +7,9 @@ use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::rollback::attempts::Attempts;
+use cdkd_core::run::rollback::target::NamedStacks;
 use cdkd_core::run::steps::finish::{Outcome, StackSummary, is_complete};
-use cdkd_core::run::{Run, RunOperation};
+use cdkd_core::run::{Run, RunOperation, cancellation, rollback};
 use cdkd_core::{Error, Result};
 
 pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
@@ -38,6 +39,18 @@ pub(crate) async fn note_confirmation(
     }
 }
 
+/// Adds to the error of a cancelled run how to undo the stacks that were through.
+pub(crate) fn with_published_stacks(run: &Run, summaries: &[StackSummary], error: Error) -> Error {
+    let published = cancellation::published(summaries);
+    if !cancellation::is_cause_of(&error) || published.is_empty() {
+        return error;
+    }
+
+    let first = error.hint_text().map(|hint| format!("{hint}; ")).unwrap_or_default();
+    let command = rollback::command(&published, &run.name);
+    error.hint(format!("{first}some stacks were through already, and `{command}` undoes them"))
+}
+
 /// Adds to the error of a run that its rollback has only returned to what an incomplete run had left.
 pub(crate) async fn with_incomplete_run(
     invocation: &Invocation,
@@ -50,10 +63,10 @@ pub(crate) async fn with_incomplete_run(
     }
 
     match incomplete_run(invocation, run).await {
-        Ok(Some(name)) => {
+        Ok(Some((name, command))) => {
             let first = error.hint_text().map(|hint| format!("{hint}; ")).unwrap_or_default();
             let hint = format!(
-                "{first}what the incomplete run `{name}` has changed before this one is still live, and `cdkdctl rollback` returns to the last complete deploy"
+                "{first}what the incomplete run `{name}` has changed before this one is still live, and `{command}` returns to the last complete deploy"
             );
             error.hint(hint).detail("incompleteRun", name)
         }
@@ -65,13 +78,15 @@ pub(crate) async fn with_incomplete_run(
     }
 }
 
-async fn incomplete_run(invocation: &Invocation, run: &Run) -> Result<Option<String>> {
+/// Returns the name of that run, and the command that undoes it together with the later ones.
+async fn incomplete_run(invocation: &Invocation, run: &Run) -> Result<Option<(String, String)>> {
     let state = &invocation.state;
     let log = state.log().await?;
     let Some(own) = log.runs.iter().find(|logged| logged.name == run.name && logged.is_deploy()) else {
         return Ok(None);
     };
 
-    let attempts = Attempts::up_to((own, state.summary(own).await?), &log, state).await?;
-    Ok(attempts.first_still_live(&log, state).await?.map(|run| run.name.clone()))
+    let last = (own, state.summary(own).await?);
+    let attempts = Attempts::up_to(last, &NamedStacks::default(), &log, state).await?;
+    Ok(attempts.first_still_live(&log, state).await?.map(|run| (run.name.clone(), attempts.command(&log))))
 }

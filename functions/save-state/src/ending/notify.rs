@@ -55,10 +55,17 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
         // A metric counts these lines, and has an alarm.
         tracing::warn!(execution, failed_run = 1, "a run has failed");
     }
-    let Some(notice) = Notice::for_run(&run, &ended) else { return Ok(Notified { notified: 0 }) };
-    let mut topics: BTreeSet<String> = invocation.settings.notice_topic.iter().cloned().collect();
+    if Notice::for_run(&run, &ended, &[]).is_none() {
+        return Ok(Notified { notified: 0 });
+    }
+
     // A run that was refused early has no configuration, and one that destroys has no `notificationArns`.
-    if let Some(deploy) = config(invocation, &run).await?.as_ref().and_then(|config| config.deploy().ok()) {
+    let config = config(invocation, &run).await?;
+    let stacks = config.as_ref().map(|config| config.stacks()).unwrap_or_default();
+    let Some(notice) = Notice::for_run(&run, &ended, &stacks) else { return Ok(Notified { notified: 0 }) };
+
+    let mut topics: BTreeSet<String> = invocation.settings.notice_topic.iter().cloned().collect();
+    if let Some(deploy) = config.as_ref().and_then(|config| config.deploy().ok()) {
         topics.extend(deploy.stacks.iter().flat_map(|stack| stack.notification_arns.iter().cloned()));
     }
     // One topic that refuses the message must not keep the others from getting it.

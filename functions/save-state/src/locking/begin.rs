@@ -344,6 +344,7 @@ async fn load(
 
             let begun = Begun {
                 recovers: recover,
+                has_failed_deploy: records.has_failed_deploy,
                 at,
                 earlier_expiry,
                 ..Begun::new(&run.execution, &records, &session.stack_id)

@@ -194,6 +194,15 @@ async fn find(
     if let Some(region) = asked {
         regions.retain(|known| known == region);
     }
+    if regions.is_empty() {
+        let lost_records = invocation.state.lost_records();
+        for region in lost_records.regions_with_traces(name).await? {
+            if asked.is_none_or(|asked| *asked == region) {
+                lost_records.refuse(&RecordKey::new(name.clone(), region)).await?;
+            }
+        }
+    }
+
     match regions.as_slice() {
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
         [] => Err(not_found(estate, name, asked)),

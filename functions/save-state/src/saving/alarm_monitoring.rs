@@ -1,15 +1,15 @@
-//! `watch` looks at the alarms of a deploy once. The state machine waits between the looks.
+//! `watch` looks at the alarms of a deploy once, and whether it is cancelled. The state machine waits between the looks.
 
 use std::time::Duration;
 
 use cdkd_aws::clients::alarms;
 use cdkd_aws::edge::CaughtError;
 use cdkd_aws::{Invocation, settings};
-use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::alarm_monitoring::{RollbackReport, error_of_run, seconds_until_poll};
 use cdkd_core::run::steps::finish::StackSummary;
 use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::{Run, cancellation};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,15 @@ pub(crate) async fn watch(
     let task = config.deploy()?;
     let triggers = prepared.triggers.as_ref().or(task.guards.triggers.as_ref()).cloned().unwrap_or_default();
     let until = until.unwrap_or(now + Duration::from_mins(triggers.monitoring_time_minutes.into()));
+    if invocation.runs.cancelled_at(&run).await.is_some() {
+        return Ok(Watched {
+            until,
+            wait: 0,
+            error: Some(CaughtError::from(&cancellation::error())),
+            undo: true,
+        });
+    }
+
     let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
     if alarm.is_none() {
         let problem = alarms::first_problem(invocation, &triggers, prepared.watched_since).await?;

@@ -4,6 +4,7 @@ pub mod alarm_monitoring;
 pub mod commit;
 pub mod convert;
 pub mod moves;
+pub mod restore;
 pub mod stabilization;
 pub mod stage;
 pub mod templates;

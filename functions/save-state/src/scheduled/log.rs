@@ -46,6 +46,8 @@ async fn forget(invocation: &Invocation, key: &RecordKey) -> Result<()> {
     let lock = key.lock(&invocation.settings.prefix);
     if invocation.aws.store.is_listed(&invocation.settings.state_bucket, &lock).await?
         || invocation.state.records().knows(key).await?
+        // The history is the evidence that a record is lost.
+        || !invocation.state.lost_records().of_stack(key).await?.is_empty()
     {
         return Ok(());
     }

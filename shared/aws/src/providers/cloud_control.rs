@@ -12,7 +12,7 @@ use aws_sdk_cloudcontrol::config::Builder;
 use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, ResourceRequestStatusFilter};
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::{PhysicalId, Region, ResourceType};
-use cdkd_core::provider::{Progress, ProviderResult, Refused, Status};
+use cdkd_core::provider::{CANCELLED, Progress, ProviderResult, Refused, Status};
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error};
@@ -111,6 +111,12 @@ impl CloudControl {
         }
     }
 
+    /// Asks Cloud Control to stop a request. It does not undo what the request has done so far.
+    pub async fn cancel(&self, request_token: &str) -> ProviderResult<()> {
+        let sent = self.retrying.cancel_resource_request().request_token(request_token).send().await;
+        sent.map(drop).map_err(|error| refused(&Failure::of(&error), "cancel a request"))
+    }
+
     /// Returns the newest request to delete a resource, if Cloud Control has accepted any since the time
     /// `since`. Cloud Control keeps requests for seven days.
     pub async fn delete_since(
@@ -188,7 +194,10 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
     let conceal = |text: &str| concealed_in(text, &type_name, identifier.as_deref().unwrap_or_default());
     let status = match event.operation_status {
         Some(OperationStatus::Success) => Status::Success,
-        Some(OperationStatus::Failed | OperationStatus::CancelComplete) => Status::Failed {
+        Some(OperationStatus::CancelComplete) => {
+            Status::Failed { code: CANCELLED.to_owned(), message: "the request was cancelled".to_owned() }
+        }
+        Some(OperationStatus::Failed) => Status::Failed {
             code: event
                 .error_code
                 .map_or_else(|| "GeneralServiceException".into(), |code| code.as_str().to_owned()),

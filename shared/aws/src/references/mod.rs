@@ -114,6 +114,7 @@ pub struct View<'a> {
     indexes: RefCell<BTreeMap<Region, Option<Index>>>,
     records: RefCell<BTreeMap<RecordKey, Read>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
+    missing: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     estate: OnceCell<Estate>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
     /// The run whose documents keep the exports of CloudFormation. It is `None` if CloudFormation is not
@@ -133,6 +134,7 @@ impl<'a> View<'a> {
             indexes: RefCell::default(),
             records: RefCell::default(),
             extracts: RefCell::default(),
+            missing: RefCell::default(),
             estate: OnceCell::new(),
             locks: OnceCell::new(),
             fallback: None,
@@ -625,7 +627,24 @@ impl<'a> View<'a> {
     /// Returns what all records say, unless another tool may be about to change one.
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
-        self.all_extracts().await
+        let (mut records, missing) =
+            futures::try_join!(self.all_extracts(), self.missing_extracts(&producer.region))?;
+        records.push(missing);
+        Ok(records)
+    }
+
+    /// Returns what the missing records of a region have said about references. Their stacks are still live.
+    pub fn missing_extracts<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
+        Box::pin(async move {
+            if let Some(known) = self.missing.borrow().get(region) {
+                return Ok(Rc::clone(known));
+            }
+
+            let lost = self.invocation.state.lost_records().missing_in(region, self.estate().await?).await?;
+            let extracts = Rc::new(RegionReferences::of_lost(region, &lost));
+            self.missing.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
+            Ok(extracts)
+        })
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).

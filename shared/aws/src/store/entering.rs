@@ -27,9 +27,9 @@ pub(super) async fn enter(invocation: &Invocation, lease: &Lease, hint: Option<u
     Ok((entered, effects.into_records()))
 }
 
-/// Enters a stack as [`TakeOver`] does.
+/// Enters a stack as [`TakeOver`] does. A lost record is refused before it is written, which would make it the latest one.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, over: bool) -> Result<Inside> {
-    let effects = Effects::new(invocation, lease, None, |_, until| until);
+    let effects = Effects { checks_records: true, ..Effects::new(invocation, lease, None, |_, until| until) };
     let entered = drive(&effects, TakeOver::new(lease.clone(), over)).await?;
     Ok((entered, effects.into_records()))
 }
@@ -38,6 +38,7 @@ struct Effects<'a> {
     invocation: &'a Invocation,
     lease: &'a Lease,
     hint: Cell<Option<u64>>,
+    checks_records: bool,
     /// When the fence ends, once there is one. It is renewed only after the stack is entered.
     until: Cell<Timestamp>,
     /// Takes the end of the fence, and returns the time at which a read or write of the records is given up.
@@ -57,6 +58,7 @@ impl<'a> Effects<'a> {
             invocation,
             lease,
             hint: Cell::new(hint),
+            checks_records: false,
             until: Cell::default(),
             limit,
             records: Mutex::default(),
@@ -89,8 +91,12 @@ impl EffectHandler for Effects<'_> {
                     read_journal_with_hint(invocation, key, self.hint.take()).await.map(Reply::Journal)
                 }
                 Effect::ReadRecords(journal) => {
-                    let records =
-                        self.in_time(StackRecordStore::open(invocation, key, &journal.changes)).await?;
+                    let open = if self.checks_records {
+                        Box::pin(StackRecordStore::open_checked(invocation, key, &journal.changes))
+                    } else {
+                        StackRecordStore::open(invocation, key, &journal.changes)
+                    };
+                    let records = self.in_time(open).await?;
                     let stack_id = journal.stack_id.unwrap_or_else(|| self.lease.stack_id.clone());
                     *self.records.lock().await = Some((records, stack_id));
                     Ok(Reply::Done)

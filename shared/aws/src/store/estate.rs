@@ -9,7 +9,8 @@ use cdkd_core::error::Kind;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::references::extract::{self, RecordReferences, References};
-use cdkd_core::{Error, Result};
+use cdkd_core::revision::lost::LostRecord;
+use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
 
 use crate::settings::{self, Settings};
@@ -60,6 +61,15 @@ pub struct RegionReferences {
 }
 
 impl RegionReferences {
+    /// Returns what the last versions of lost records say. One without such a version counts as unreadable.
+    pub(crate) fn of_lost(region: &Region, lost: &[LostRecord]) -> Self {
+        let extract = |lost: &LostRecord| {
+            let references = lost.last_written.as_ref().map(RecordReferences::of);
+            (lost.key.clone(), None, references.ok_or_else(|| lost.to_error()))
+        };
+        Self { region: region.clone(), document: None, read: 0, extracts: lost.iter().map(extract).collect() }
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&RecordKey, std::result::Result<&RecordReferences, &Error>)> {
         self.extracts.iter().map(|(key, _, extract)| (key, extract.as_ref()))
     }
@@ -176,13 +186,8 @@ impl EstateStore {
             let mut in_flight = IN_FLIGHT;
             for round in 0..=ROUNDS {
                 let reads = keys.drain(..).map(|key| async move {
-                    let read = self.state.other_records().read(&key).await;
-                    (
-                        key,
-                        read.map(|found| {
-                            found.map(|stored| (stored.etag, RecordReferences::of(&stored.record)))
-                        }),
-                    )
+                    let read = self.read_extract(&key).await;
+                    (key, read)
                 });
                 let mut reads = futures::stream::iter(reads).buffer_unordered(in_flight);
                 let mut busy = Vec::new();
@@ -204,6 +209,25 @@ impl EstateStore {
             }
             found
         })
+    }
+
+    /// Reads what a record says about references, with its `ETag`. If somebody has put another record in its place, the one that
+    /// cdkd has written last counts, because that says what is deployed. There is no `ETag` then.
+    async fn read_extract(&self, key: &RecordKey) -> Result<Option<(Option<String>, RecordReferences)>> {
+        let Some(loaded) = self.state.other_records().read(key).await? else { return Ok(None) };
+        if !loaded.is_doubtful {
+            return Ok(Some((loaded.etag, RecordReferences::of(&loaded.record))));
+        }
+
+        Ok(Some(match Box::pin(self.state.lost_records().replaced_record(key)).await {
+            Ok(Some(last_written)) => (None, RecordReferences::of(&last_written)),
+            Ok(None) => (loaded.etag, RecordReferences::of(&loaded.record)),
+            // The functions that only select stacks may not list versions.
+            Err(error) if error.code() == Code::BucketUnavailable => {
+                (None, RecordReferences::of(&loaded.record))
+            }
+            Err(error) => return Err(error),
+        }))
     }
 
     /// Updates `references.json` with records that were read, and removes those that are gone. Returns what it then says.

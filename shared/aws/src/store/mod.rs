@@ -15,6 +15,7 @@ mod entering;
 pub mod estate;
 pub mod journal;
 mod log;
+pub mod lost_records;
 pub mod objects;
 pub mod other_stacks;
 pub mod owners;
@@ -33,6 +34,7 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_sdk_s3::Client;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::revision::lost::missing_bucket_hint;
 use cdkd_core::run::documents::assets::upload_changed;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::timestamp::Timestamp;
@@ -436,6 +438,23 @@ impl Store {
         })
     }
 
+    /// Lists the names of the folders that are directly in a folder.
+    pub(crate) async fn folders(&self, bucket: &str, folder: &str) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        let mut token = None;
+        loop {
+            let (page, next) = request!(self.list_folders(bucket, folder, token))
+                .await
+                .map_err(|failure| object_error(failure, "list", bucket, folder))?;
+            let name = |prefix: &String| Some(prefix.strip_prefix(folder)?.strip_suffix('/')?.to_owned());
+            names.extend(page.iter().filter_map(name));
+            token = next;
+            if token.is_none() {
+                return Ok(names);
+            }
+        }
+    }
+
     /// Lists the page of the versions below a prefix that follows a version.
     async fn list_versions(&self, bucket: &str, prefix: &str, after: Option<Version>) -> Result<VersionPage> {
         let page = request!(self.list_versions(bucket, prefix, after)).await;
@@ -549,7 +568,7 @@ fn object_error(failure: Failure, verb: &str, bucket: &str, key: &str) -> Error 
 fn bucket_error(failure: Failure, doing: &str, bucket: &str) -> Error {
     if failure.code == "NoSuchBucket" || (failure.status == Some(404) && failure.code.is_empty()) {
         return Error::new(Code::BucketUnavailable, format!("could not {doing}: the bucket does not exist"))
-            .hint("run `cdkdctl bootstrap`, or correct the bucket's name")
+            .hint(missing_bucket_hint(bucket))
             .detail("bucket", bucket);
     }
     if failure.status == Some(403) {

@@ -8,8 +8,9 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::protocol::journal;
 use cdkd_core::protocol::step::Seen;
+use cdkd_core::revision::lost;
 use cdkd_core::state::lock::Lock;
-use cdkd_core::state::tree::merge;
+use cdkd_core::state::tree::{NESTED, merge};
 use cdkd_core::state::{Change, Record, conversion};
 use serde::Deserialize;
 
@@ -26,6 +27,8 @@ pub struct Loaded {
     pub etag: Option<String>,
     /// The `ETag` of the record where version 1 stored it. The next write moves the record from there.
     pub legacy: Option<String>,
+    /// See [`lost::is_doubtful`].
+    pub(crate) is_doubtful: bool,
 }
 
 /// The records of a stack and of its nested stacks by path, as they were read. The root has the empty path.
@@ -38,6 +41,19 @@ impl RecordTree {
     pub fn merged(&self) -> Option<Record> {
         let nested = self.nested().map(|(path, record)| (path.to_owned(), record.clone())).collect();
         self.0.get("").map(|root| merge(root.record.clone(), &nested))
+    }
+
+    /// Returns the record of the root as it is stored.
+    pub fn root(&self) -> Option<&Record> {
+        self.0.get("").map(|root| &root.record)
+    }
+
+    /// Whether one of the records may not be what cdkd has written, or names a nested stack that has none.
+    pub(crate) fn is_doubtful(&self) -> bool {
+        self.0.iter().any(|(path, loaded)| {
+            let mut nested = loaded.record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
+            loaded.is_doubtful || nested.any(|(logical_id, _)| !self.0.contains_key(&path.child(logical_id)))
+        })
     }
 
     /// Returns the records that need a [`conversion`] with their keys. Each comes after those nested in it.
@@ -103,7 +119,9 @@ impl Records<'_> {
             }
             if let Some(object) = found {
                 let record = (self.parse)(&object.body, key)?;
-                return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None }));
+                let is_doubtful =
+                    lost::is_doubtful(key, &record, object.last_modified, object.nonce.is_some());
+                return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
             }
             let place = key.legacy_state(&settings.prefix);
             if listed.iter().any(|object| object.key == place)
@@ -113,7 +131,12 @@ impl Records<'_> {
                 // The key of such a record does not contain the region. So the record counts only if it names the
                 // region itself.
                 if record.region().is_some_and(|region| region == key.region) {
-                    return Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag) }));
+                    return Ok(Some(Loaded {
+                        record,
+                        etag: None,
+                        legacy: Some(object.etag),
+                        is_doubtful: false,
+                    }));
                 }
             }
             Ok(None)

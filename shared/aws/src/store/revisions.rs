@@ -202,6 +202,11 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await.map(drop)
     }
 
+    /// Deletes the mark of [`Self::mark_failure`] after a deploy that had nothing to change.
+    pub async fn clear_failure(self) -> Result<()> {
+        self.store.purge(self.bucket, &history::failure_marker(self.key, self.prefix), false).await
+    }
+
     /// Returns the versions to delete after a successful deploy: the [obsolete](Self::obsolete) ones and the failure marker.
     pub async fn obsolete_after_success(
         self,

@@ -16,6 +16,7 @@ use cdkd_core::run::stack::{PlannedStack, StackInputs};
 use cdkd_core::run::steps::prepare::{ForeignExports, Prepared};
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{self, Document, Run, StackRef};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 use serde::Serialize;
@@ -60,6 +61,19 @@ pub struct RunsBucket {
 impl RunsBucket {
     pub fn documents<'a>(&'a self, run: &'a Run) -> RunDocuments<'a> {
         RunDocuments { runs: self, run }
+    }
+
+    /// Returns when somebody has last [cancelled](run::cancellation) a run. A look that fails must not fail the run, and the next one
+    /// follows soon.
+    pub async fn cancelled_at(&self, run: &Run) -> Option<Timestamp> {
+        let marker = run::cancellation::marker(&run.name);
+        match self.aws.store.find(&self.settings.uploads_bucket(), &marker).await {
+            Ok(found) => found.map(|object| object.modified),
+            Err(error) => {
+                tracing::warn!(error = error.message(), "it is not known whether the run is cancelled");
+                None
+            }
+        }
     }
 
     /// Writes a text to the runs bucket.

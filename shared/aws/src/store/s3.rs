@@ -59,6 +59,14 @@ pub trait ObjectApi {
         token: Option<String>,
     ) -> Response<'a, (Vec<Listed>, Option<String>)>;
 
+    /// Returns a page of the common prefixes with the delimiter `/`, and the token for the next page.
+    fn list_folders<'a>(
+        &'a self,
+        bucket: &'a str,
+        prefix: &'a str,
+        token: Option<String>,
+    ) -> Response<'a, (Vec<String>, Option<String>)>;
+
     /// Returns the page that follows a version.
     fn list_versions<'a>(
         &'a self,
@@ -106,13 +114,14 @@ pub(super) struct S3 {
 impl S3 {
     pub fn new(config: &SdkConfig, settings: &Settings) -> Self {
         let home = Client::new(config);
-        // The runs bucket is always in the region of the functions.
-        let known = (settings.runs_bucket.clone(), Rc::new(OnceCell::new_with(Some(home.clone()))));
+        // These buckets are always in the region of the functions.
+        let known = [settings.runs_bucket.clone(), settings.uploads_bucket()]
+            .map(|bucket| (bucket, Rc::new(OnceCell::new_with(Some(home.clone())))));
         Self {
             config: config.clone(),
             home,
             account: settings.account.to_string(),
-            clients: RefCell::new(BTreeMap::from([known])),
+            clients: RefCell::new(BTreeMap::from(known)),
         }
     }
 
@@ -282,6 +291,23 @@ impl ObjectApi for S3 {
             let page = response.map_err(|error| Failure::of(&error))?;
             let objects = page.contents.unwrap_or_default().into_iter().map(Listed::from);
             Ok((objects.collect(), page.next_continuation_token))
+        })
+    }
+
+    fn list_folders<'a>(
+        &'a self,
+        bucket: &'a str,
+        prefix: &'a str,
+        token: Option<String>,
+    ) -> Response<'a, (Vec<String>, Option<String>)> {
+        Box::pin(async move {
+            let request = self.client(bucket).await?.list_objects_v2().bucket(bucket).prefix(prefix);
+            let request = request.delimiter("/").set_continuation_token(token);
+            let response = request.expected_bucket_owner(&self.account).send().await;
+            let page = response.map_err(|error| Failure::of(&error))?;
+            let folders =
+                page.common_prefixes.unwrap_or_default().into_iter().filter_map(|folder| folder.prefix);
+            Ok((folders.collect(), page.next_continuation_token))
         })
     }
 

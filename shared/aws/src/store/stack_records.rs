@@ -11,7 +11,7 @@ use cdkd_core::state::stack_records::{self, Write};
 use cdkd_core::state::{Change, Record};
 use cdkd_core::{Code, Error, Result};
 
-use crate::store::records::Loaded;
+use crate::store::records::{Loaded, RecordTree};
 use crate::store::{Condition, Written};
 use crate::{Invocation, settings};
 
@@ -30,6 +30,8 @@ pub struct StackRecordStore {
     places: BTreeMap<StackPath, RecordTags>,
     /// The paths of the records that were deleted here.
     gone: BTreeSet<StackPath>,
+    /// Whether the history says that the last deploy has failed. Only the first invocation of a run knows that.
+    pub has_failed_deploy: bool,
 }
 
 impl Deref for StackRecordStore {
@@ -54,20 +56,45 @@ impl StackRecordStore {
         changes: &'f [Change],
     ) -> Pending<'f, Result<Self>> {
         Box::pin(async move {
-            let documents = invocation.state.records().tree(key, changes).await?;
-            let mut stored = BTreeMap::new();
-            let mut places = BTreeMap::new();
-            for (path, Loaded { record, etag, legacy }) in documents.0 {
-                places.insert(path.clone(), RecordTags { etag, legacy });
-                stored.insert(path, record);
-            }
-            let mut records = stack_records::StackRecords::new(key, stored);
-            for change in changes {
-                change.apply(&mut records.record);
-            }
-            records.sync();
-            Ok(Self { invocation: invocation.clone(), records, places, gone: BTreeSet::new() })
+            let tree = invocation.state.records().tree(key, changes).await?;
+            Ok(Self::new(invocation, key, tree, changes))
         })
+    }
+
+    /// Does the same as [`Self::open`], but fails if a record is [lost](cdkd_core::revision::lost).
+    pub(super) async fn open_checked(
+        invocation: &Invocation,
+        key: &RecordKey,
+        changes: &[Change],
+    ) -> Result<Self> {
+        let lost_records = invocation.state.lost_records();
+        let (tree, traces) =
+            futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
+        lost_records.check(key, &tree, Some(&traces)).await?;
+
+        Ok(Self { has_failed_deploy: traces.has_failure(), ..Self::new(invocation, key, tree, changes) })
+    }
+
+    fn new(invocation: &Invocation, key: &RecordKey, tree: RecordTree, changes: &[Change]) -> Self {
+        let mut stored = BTreeMap::new();
+        let mut places = BTreeMap::new();
+        for (path, Loaded { record, etag, legacy, .. }) in tree.0 {
+            places.insert(path.clone(), RecordTags { etag, legacy });
+            stored.insert(path, record);
+        }
+
+        let mut records = stack_records::StackRecords::new(key, stored);
+        for change in changes {
+            change.apply(&mut records.record);
+        }
+        records.sync();
+        Self {
+            invocation: invocation.clone(),
+            records,
+            places,
+            gone: BTreeSet::new(),
+            has_failed_deploy: false,
+        }
     }
 
     /// Returns the record of the root, which also has the resource states of all nested stacks.

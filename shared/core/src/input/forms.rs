@@ -45,6 +45,9 @@ pub const SCAN: Form = Form {
 
 pub const UNLOCK: Form = form("the payload of `cdkd-save-state`", || named(&["action", "stack", "region"]));
 
+pub const RESTORE: Form =
+    form("the payload of the action `restore`", || named(&["action", "stack", "region", "accept", "dryRun"]));
+
 pub const SWEEP: Form = form("the payload of the action `sweep`", || named(&["action", "execution"]));
 
 pub const NOTIFY: Form = form("the payload of the action `notify`", || named(&["action", "execution"]));

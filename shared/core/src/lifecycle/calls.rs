@@ -16,8 +16,8 @@ use crate::protocol::migration::provider_of_open_call;
 use crate::protocol::stabilization::{Stabilization, stabilization_of};
 use crate::protocol::step::{Effect, Machine, Next, Reply, out_of_step};
 use crate::provider::{
-    Address, Fault, Intent, Progress, ProviderCall, ProviderKind, ProviderResult, Sent, Status, Subject,
-    choose, mark,
+    Address, CANCELLED, Fault, Intent, Progress, ProviderCall, ProviderKind, ProviderResult, Sent, Status,
+    Subject, choose, mark,
 };
 use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
@@ -42,11 +42,14 @@ struct RunningCall {
     sent: Option<String>,
     /// What explains the last failure of the call.
     diagnosis: Vec<String>,
+    /// Whether the provider has been asked to cancel the call.
+    is_cancelled: bool,
 }
 
 impl Engine<'_> {
     fn budget(&self) -> TimeBudget {
-        TimeBudget { in_use_until: self.in_use_until.get(), ..self.settings.budget.clone() }
+        let ends = self.waits_until.get();
+        TimeBudget { ends, in_use_until: self.in_use_until.get(), ..self.settings.budget.clone() }
     }
 
     /// Returns the provider for a call about a resource on record.
@@ -97,6 +100,7 @@ impl Engine<'_> {
                 journal: Journal::default(),
                 sent: None,
                 diagnosis: Vec::new(),
+                is_cancelled: false,
             };
             let end = self.drive(Call::new(self.budget(), request), running).await;
 
@@ -172,6 +176,15 @@ impl Engine<'_> {
         Ok((end == End::Done).then_some(locked))
     }
 
+    /// Whether no open call is for an address, or may change one of its physical resources.
+    pub(super) fn is_idle(&self, address: &ResourceAddress) -> bool {
+        let identities = self.identities_of(address);
+        let concerns = |intent: &Intent| {
+            intent.address == address || !self.identities_changed_by(intent).is_disjoint(&identities)
+        };
+        !self.open.borrow().iter().any(|open| concerns(&open.intent))
+    }
+
     /// Returns the physical resources that a call may change.
     fn identities_changed_by(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
@@ -207,6 +220,7 @@ impl Engine<'_> {
                 journal,
                 sent: Some(open.intent.id.clone()),
                 diagnosis: Vec::new(),
+                is_cancelled: false,
             };
 
             let recover = if may_fail { Recover::within_same_run } else { Recover::new };
@@ -261,7 +275,7 @@ impl Engine<'_> {
                 // service is deleted.
                 if let (Reply::ProviderResult(Ok(progress)), Some(open)) =
                     (&reply, running.journal.open.first())
-                    && matches!(progress.status, Status::Failed { .. })
+                    && matches!(&progress.status, Status::Failed { code, .. } if code != CANCELLED)
                 {
                     running.diagnosis =
                         self.host.provider(running.provider).diagnose(&open.intent, progress).await;
@@ -291,7 +305,16 @@ impl Engine<'_> {
             Effect::Poll { request_token } => {
                 let open = running.journal.open.first().ok_or_else(out_of_step)?;
                 let call = Sent { intent: &open.intent, state, again: true };
-                return provider.follow(call, &request_token).await.map(Reply::ProviderResult);
+                let mut status = provider.follow(call, &request_token).await?;
+
+                if self.giving_up.concerns(&open.intent, running.provider) {
+                    status = self
+                        .give_up_call(&open.intent, running.provider, status, &mut running.is_cancelled)
+                        .await;
+                } else if running.provider.responds_by_callback() {
+                    self.log.note_handler(&open.intent);
+                }
+                return Ok(Reply::ProviderResult(status));
             }
             Effect::FindDelete { ref type_name, ref identifier, since } => {
                 let address = Address { type_name, identifier, state, call: None };
@@ -301,6 +324,8 @@ impl Engine<'_> {
                 let call = running.journal.open.first().map(|open| &open.intent);
                 return Ok(Reply::Model(provider.read(Address { type_name, identifier, state, call }).await));
             }
+            // What a cancelled create has left stays on record for the clean-up, so that no restore waits for its delete.
+            Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Is(true)),
             Effect::Discard(left) => {
                 let end =
                     Box::pin(self.discard(&RecordedResource::pending(left.address(), &left.state))).await?;

@@ -9,6 +9,7 @@ use futures::channel::mpsc::UnboundedSender;
 use futures::lock::{Mutex, OwnedMutexGuard};
 
 use super::early::Interrupt;
+use super::give_up::GivingUp;
 use super::host::{Host, Reach};
 use super::step_log::StepLog;
 use crate::address::ResourceAddress;
@@ -39,6 +40,9 @@ pub struct Engine<'h> {
     pub(super) settings: Settings,
     pub log: StepLog,
     pub(super) interrupt: Interrupt,
+    pub(super) giving_up: GivingUp,
+    /// When the calls that are followed now are left open again. That is the end of the time budget, unless other work waits for them.
+    pub(super) waits_until: Cell<Timestamp>,
     /// The calls without an outcome that no step follows at the moment.
     pub(super) open: RefCell<Vec<Open>>,
     pub(super) intents: Cell<u64>,
@@ -136,6 +140,8 @@ impl<'h> Engine<'h> {
 
         Self {
             host,
+            giving_up: GivingUp::default(),
+            waits_until: Cell::new(settings.budget.ends),
             settings,
             log: StepLog::default(),
             interrupt: Interrupt::new(),
@@ -216,12 +222,12 @@ impl<'h> Engine<'h> {
     /// Whether the time budget is spent, or the work is interrupted. Then no new step starts, and calls that still run are left to
     /// the next invocation.
     pub(super) fn is_late(&self) -> bool {
-        self.host.now() >= self.settings.budget.ends || self.interrupt.has_come()
+        self.host.now() >= self.waits_until.get() || self.interrupt.has_come()
     }
 
     /// Waits, but not past the end of the time budget.
     pub(super) async fn pause(&self, duration: Duration, jitter: bool) {
-        let left = self.settings.budget.ends.since(self.host.now());
+        let left = self.waits_until.get().since(self.host.now());
         self.host.sleep(duration.min(left), jitter && duration <= left).await;
     }
 

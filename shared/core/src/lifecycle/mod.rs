@@ -14,6 +14,7 @@ mod destroy;
 mod early;
 mod engine;
 mod found_values;
+mod give_up;
 mod group_rules;
 mod host;
 mod imports;

@@ -17,6 +17,7 @@ use crate::input::options::Wait;
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, UndoneRun};
 use crate::resource_types::facts;
+use crate::run::cancellation;
 use crate::run::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
@@ -141,8 +142,15 @@ impl Engine<'_> {
             let slow_creates = plan.applies.iter().filter(|step| is_slow_create(step));
             self.dispensable.replace(slow_creates.map(|step| step.id.clone()).collect());
         }
-        let applied = self.apply_steps(tree, plan, options).await;
+        self.giving_up.is_applying.set(true);
+        let mut applied = self.apply_steps(tree, plan, options).await;
+        self.giving_up.is_applying.set(false);
         self.dispensable.take();
+
+        if let Some(noticed_at) = self.giving_up.interrupted_at.get() {
+            applied =
+                Err(cancellation::with_time(applied.err().unwrap_or_else(cancellation::error), noticed_at));
+        }
 
         match applied {
             Ok(End::Done) => {
@@ -173,6 +181,13 @@ impl Engine<'_> {
     async fn undo_or_wait(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
         let has_early_consumers =
             plan.coordination.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
+        if has_early_consumers && cancellation::is_cause_of(&error) {
+            // They are built only on new resources, so the earlier version is restored at once.
+            return Ok(match self.roll_back(plan, options, error, UndoScope::Restore).await? {
+                Worked::Restored(error) => Worked::AwaitsConsumers(error),
+                worked => worked,
+            });
+        }
         if has_early_consumers {
             self.note_rollback(options, &error).await?;
             return Ok(Worked::AwaitsConsumers(error));
@@ -201,6 +216,9 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
+        if let Some(noticed_at) = cancellation::time_of(&error) {
+            self.give_up_calls(noticed_at);
+        }
 
         Box::pin(self.restore_plain_texts(plan)).await?;
         let respelled = self.with_respelled_values(plan);

@@ -35,6 +35,8 @@ pub fn needs_recovery(record: &Record) -> bool {
 /// Returns the resources of which the record may not tell the truth, so that AWS has to be asked.
 fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
     let mut addresses = left_by_failed_deploys(record);
+    let unanswered = record.deploy().unwrap_or_default().unanswered_creates;
+    addresses.extend(unanswered.keys().map(|address| ResourceAddress::from(address.as_str())));
 
     for RecordedResource { address, state, is_pending, .. } in all_recorded(record) {
         let is_half_created = state.is_unfinished() && state.type_name() != NESTED;
@@ -68,6 +70,7 @@ impl Engine<'_> {
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
         // Each address is a step of its own, which waits for no other.
         let end = self.run(OtherSteps::Stop, steps, async |id| {
+            self.name_late_create(id).await?;
             finish!(self.recover_calls(id, false).await?);
             let Some(_locked) = self.take(&self.identities_of(id)).await? else {
                 return Ok(StepEnd::Unfinished);
@@ -214,8 +217,7 @@ impl Engine<'_> {
     }
 
     /// Takes a resource off the record whose create has failed after others could use it (requirement P30),
-    /// and deletes it. If AWS refuses that because others still use it, a later clean-up deletes it after
-    /// them.
+    /// and deletes it. A later clean-up does that if others still use it, or if a rollback would have to wait for it.
     pub(super) async fn discard_unfinished(&self, address: &ResourceAddress) -> Result<End> {
         let Some(mut state) = self.resource(address) else { return Ok(End::Done) };
         if !state.is_unfinished() || state.type_name() == NESTED || self.has_open_call(address) {
@@ -225,6 +227,9 @@ impl Engine<'_> {
         Remnant::Proven.note(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
         self.change(vec![remove, Change::Later(pending(address, &state))]).await?;
+        if self.giving_up.is_on() {
+            return Ok(End::Done);
+        }
         Ok(self.discard(&RecordedResource::pending(address, &state)).await?.unwrap_or(End::Done))
     }
 }

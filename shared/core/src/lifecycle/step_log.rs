@@ -3,9 +3,11 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::engine::Engine;
 use crate::address::ResourceAddress;
+use crate::provider::{Intent, custom};
 use crate::run::documents::progress::Progress;
 use crate::run::steps::apply::{DoneStep, PlannedStep, Work};
 use crate::schedule::Schedule;
@@ -23,6 +25,8 @@ pub struct StepLog {
     planned: RefCell<BTreeMap<ResourceAddress, PlannedStep>>,
     /// When the steps running have started, by their ids.
     running: RefCell<BTreeMap<ResourceAddress, Timestamp>>,
+    /// Until when the handlers of these logical ids may answer.
+    deadlines: RefCell<BTreeMap<ResourceAddress, Timestamp>>,
     /// What people should know about the steps, by logical id.
     warnings: RefCell<BTreeMap<ResourceAddress, String>>,
 }
@@ -74,6 +78,15 @@ impl StepLog {
         list.borrow_mut().push(step);
     }
 
+    /// Notes that a step waits for the handler of this call.
+    pub(super) fn note_handler(&self, intent: &Intent) {
+        if let Ok(seconds) = custom::timeout(&intent.body["ResourceProperties"]) {
+            self.deadlines
+                .borrow_mut()
+                .insert(intent.address.clone(), intent.at + Duration::from_secs(seconds));
+        }
+    }
+
     /// Puts a step back that has started too early.
     pub(super) fn put_back(&self, address: &ResourceAddress) {
         self.running.borrow_mut().remove(address);
@@ -110,6 +123,18 @@ impl StepLog {
         let schedule = self.schedule.borrow();
         let planned = self.planned.borrow();
         let running = self.running.borrow();
-        Progress::of(execution, &schedule, &planned, &running, &self.done.borrow(), &self.failed.borrow())
+        let mut progress = Progress::of(
+            execution,
+            &schedule,
+            &planned,
+            &running,
+            &self.done.borrow(),
+            &self.failed.borrow(),
+        );
+
+        for step in &mut progress.running {
+            step.deadline = self.deadlines.borrow().get(&step.address).copied();
+        }
+        progress
     }
 }

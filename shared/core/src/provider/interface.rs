@@ -57,6 +57,11 @@ pub trait Provider {
         self.poll(request_token)
     }
 
+    /// Asks the service to stop a call that it has accepted. Only the status of the call says whether it does.
+    fn cancel<'a>(&'a self, _request_token: &'a str) -> Pending<'a, ()> {
+        Box::pin(ready(()))
+    }
+
     /// Returns lines that explain a failed call better than its message, without secrets.
     fn diagnose<'a>(&'a self, _intent: &'a Intent, _failure: &'a Progress) -> Pending<'a, Vec<String>> {
         Box::pin(ready(Vec::new()))

@@ -24,4 +24,4 @@ pub use identifiers::{identifiers, located};
 pub use interface::{Address, Provider, call_service};
 pub(crate) use request::delete_options;
 pub use request::{Intent, Open, Sent, States, WITH_OPTIONS, WITH_SNAPSHOT, mark, reading};
-pub use response::{Fault, Progress, ProviderResult, Refused, Status, refusal};
+pub use response::{CANCELLED, Fault, Progress, ProviderResult, Refused, Status, refusal};

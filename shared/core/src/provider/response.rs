@@ -6,6 +6,9 @@ use crate::error::{Code, Error};
 use crate::name::PhysicalId;
 use crate::timestamp::Timestamp;
 
+/// The code of a call that has been cancelled or given up.
+pub const CANCELLED: &str = "Cancelled";
+
 /// The response of a provider.
 pub type ProviderResult<T> = std::result::Result<T, Box<Refused>>;
 

@@ -251,9 +251,10 @@ pub fn conflicts<'r>(
         format!("a run of `{}` is about to export it; rename one of the two exports", owner.stack)
     } else {
         format!(
-            "rename one of the two exports, or remove that of `{}` in a deploy first; both in one run works too, and \
-             `cdkdctl rollback` undoes a move that was interrupted",
-            owner.stack
+            "rename one of the two exports, or remove that of `{0}` in a deploy first; both in one run works too, and \
+             `cdkdctl rollback {0} {1}` undoes a move that was interrupted",
+            owner.stack,
+            own.stack.root()
         )
     };
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Cause, Code};
 use crate::name::RecordKey;
+use crate::revision::lost::LostRecord;
 use crate::run::steps::finish::Outcome;
 use crate::run::{Run, RunOperation};
 
@@ -75,9 +76,26 @@ impl Notice {
         Self { title, text: format!("{facts}\n{step}"), chat }
     }
 
+    /// Reports that somebody has deleted or replaced a state record.
+    pub fn for_lost_record(lost: &LostRecord) -> Self {
+        let key = &lost.key;
+        let title = cut(&format!("The state record of {} is lost", key.stack), TITLE);
+        let facts = format!("Runs are refused, because {}.", lost.loss.describe(key));
+        let step = lost.loss.hint(key);
+        let chat = json!({
+            "version": "1.0",
+            "source": "custom",
+            "content": { "textType": "client-markdown", "title": title, "description": facts, "nextSteps": [step] },
+            "metadata": { "summary": title, "eventType": "cdkd-record-lost", "additionalContext": { "stack": key.stack, "region": key.region } },
+        });
+        Self { title, text: format!("{facts}\n{step}"), chat }
+    }
+
     /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, one that has
     /// stopped for a question, or a search for secrets or changes, which has alarms of its own.
-    pub fn for_run(run: &Run, ended: &EndedExecution) -> Option<Self> {
+    ///
+    /// `stacks` are those that the run has selected, if it has come so far.
+    pub fn for_run(run: &Run, ended: &EndedExecution, stacks: &[RecordKey]) -> Option<Self> {
         let input = parse(ended.input.as_deref());
         let output = parse(ended.output.as_deref());
         if run.operation.only_examines() || asks_for_dry_run(&input) || ended.has_stopped_to_ask(&input) {
@@ -89,8 +107,11 @@ impl Notice {
         let summaries = summaries.as_array().map(Vec::as_slice).unwrap_or_default();
         let word = |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
 
-        // A run that failed early has reported nothing about its stacks, but the input names them.
+        // A run that was stopped or has failed early has reported nothing about its stacks.
         let mut names: Vec<String> = summaries.iter().map(|summary| word(summary, "stack")).collect();
+        if names.is_empty() {
+            names = stacks.iter().map(|key| key.stack.to_string()).collect();
+        }
         if names.is_empty() {
             let asked = input["stacks"].as_array().into_iter().flatten();
             names = asked.filter_map(Value::as_str).map(str::to_owned).collect();
@@ -118,6 +139,9 @@ impl Notice {
             format!("{} ({}): {outcome}", word(entry, "stack"), word(entry, "region"))
         };
         let mut lines: Vec<String> = summaries.iter().map(line).collect();
+        if lines.is_empty() {
+            lines.extend(stacks.iter().map(ToString::to_string));
+        }
         let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
         if let Some(code) = &code {
             let message = cause.as_ref().map(|cause| cause.message.clone()).or_else(|| ended.cause.clone());
@@ -240,7 +264,7 @@ mod tests {
             };
 
             assert_eq!(ended.needs_attention(), is_reported, "{ended:?}");
-            assert_eq!(Notice::for_run(&run("deploy"), &ended).is_some(), is_reported, "{ended:?}");
+            assert_eq!(Notice::for_run(&run("deploy"), &ended, &[]).is_some(), is_reported, "{ended:?}");
         }
     }
 
@@ -271,7 +295,7 @@ mod tests {
             ("scrub", ended("SUCCEEDED", json!({}), json!({})), None),
         ];
         for (machine, ended, expected) in table {
-            let notice = Notice::for_run(&run(machine), &ended);
+            let notice = Notice::for_run(&run(machine), &ended, &[]);
             assert_eq!(notice.as_ref().map(|notice| notice.title.as_str()), expected);
         }
     }
@@ -286,7 +310,7 @@ mod tests {
             cause: Some(cause.to_string()),
             ..ended("FAILED", json!({ "startedBy": "ada" }), Value::Null)
         };
-        let notice = Notice::for_run(&run("deploy"), &failed).unwrap();
+        let notice = Notice::for_run(&run("deploy"), &failed, &[]).unwrap();
         assert_eq!(notice.title, "Could not deploy Wb", "a subject has ASCII alone");
         assert_eq!(
             notice.text,
@@ -297,7 +321,7 @@ mod tests {
         assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "ProvisioningFailed");
 
         let long = EndedExecution { cause: Some("x".repeat(50_000)), ..failed };
-        let notice = Notice::for_run(&run("deploy"), &long).unwrap();
+        let notice = Notice::for_run(&run("deploy"), &long, &[]).unwrap();
         let description = notice.chat["content"]["description"].as_str().unwrap();
         assert!(description.len() <= DESCRIPTION && description.ends_with("..."));
     }
@@ -307,7 +331,7 @@ mod tests {
         let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
         let output = json!({ "outcome": "destroyed", "stacks": [stack] });
         let notice =
-            Notice::for_run(&run("destroy"), &ended("SUCCEEDED", json!({ "retainAll": true }), output))
+            Notice::for_run(&run("destroy"), &ended("SUCCEEDED", json!({ "retainAll": true }), output), &[])
                 .unwrap();
         assert_eq!(notice.title, "Stopped managing Web");
         assert_eq!(notice.text, "Web (eu-west-1): no longer managed, kept in AWS");

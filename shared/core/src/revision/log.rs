@@ -17,7 +17,7 @@ const DAY: Duration = Duration::from_hours(24);
 /// How long a summary stays in the log at least.
 const SHORTEST_STAY: Duration = DAY.saturating_mul(90);
 /// The suffix of a run's name that means the state just before that run.
-pub(crate) const BEFORE: &str = "~1";
+pub const BEFORE: &str = "~1";
 
 /// The moment to which stacks go back: just before a run, or just after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

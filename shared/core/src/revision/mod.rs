@@ -5,6 +5,8 @@
 
 pub mod history;
 pub mod log;
+pub mod lost;
+pub mod restore;
 mod source;
 #[cfg(test)]
 mod tests;

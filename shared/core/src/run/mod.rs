@@ -26,6 +26,7 @@
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
 pub mod adoption;
+pub mod cancellation;
 pub mod documents;
 pub mod early;
 pub mod expiring_moves;

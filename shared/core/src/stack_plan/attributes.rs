@@ -8,7 +8,7 @@ use crate::name::ResourceType;
 use crate::resource_types::{decides_stream, facts, is_table_stream};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
-use crate::state::ResourceState;
+use crate::state::{GIVEN_NAME, ResourceState};
 use crate::template::ChangeLikelihood;
 use crate::value::{MASK, Node, same};
 
@@ -143,17 +143,21 @@ impl Creation {
         is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
     }
 
-    /// Returns the name that the resource gets back after somebody has deleted it, if its `Ref` is that name. `former_names` are the
-    /// generated names that its logical id has had, by type.
+    /// Returns the name that the resource gets back after somebody has deleted it, if its `Ref` is that name. `former_names` is what
+    /// [`ResourceState::former_names`] has noted.
     pub fn former_reference(&self, former_names: &Value) -> Option<Node> {
-        let name = former_names.get(self.type_name.as_str())?.as_str()?;
         let schema = schema::lookup(&self.type_name)?;
         let property = &schema.name.as_ref()?.property;
 
-        let is_generated = self.desired.get(property).is_none();
+        let name = match self.desired.get(property) {
+            None => former_names.get(self.type_name.as_str())?,
+            Some(given) => former_names.get(GIVEN_NAME).filter(|former| *former == given)?,
+        };
+        let name = name.as_str()?;
+
         let is_identifier = schema.primary_identifier == [PropertyPath::new([property.as_str()])];
         let is_reference = schema::reference(&self.type_name, name, &self.desired) == name;
-        (is_generated && is_identifier && is_reference).then(|| Node::text(name))
+        (is_identifier && is_reference).then(|| Node::text(name))
     }
 
     /// Returns the value of an attribute that repeats a property. Names and versions stay unknown, because AWS may rewrite them.
@@ -290,6 +294,16 @@ mod tests {
             let creation = Creation { type_name: type_name.into(), desired, likelihood: None };
             assert_eq!(creation.former_reference(&json!({ type_name: "former" })), expected, "{type_name}");
             assert_eq!(creation.former_reference(&json!({ "AWS::Other::Type": "former" })), None);
+        }
+
+        let noted = json!({ GIVEN_NAME: "given" });
+        for (name, expected) in [(json!("given"), Some(Node::text("given"))), (json!("other"), None)] {
+            let creation = Creation {
+                type_name: function.into(),
+                desired: json!({ "FunctionName": name }),
+                likelihood: None,
+            };
+            assert_eq!(creation.former_reference(&noted), expected);
         }
     }
 

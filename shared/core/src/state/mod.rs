@@ -33,7 +33,7 @@ pub use references::{
     CfnImport, CfnOutputRead, Dependency, Entry, Import, OutputRead, ProxySettings, ReadValues,
     RetiredExports,
 };
-pub use resource_state::{ProvisionedBy, ResourceState, is_same};
+pub use resource_state::{GIVEN_NAME, ProvisionedBy, ResourceState, is_same};
 
 #[expect(deprecated, reason = "programs name it by this path")]
 pub use crate::compatibility::Row;

@@ -170,6 +170,8 @@ pub struct Deploy {
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
     pub former_names: Map<String, Value>,
+    /// By id, the request tokens of the creates whose handlers had not answered when their deploy was cancelled.
+    pub unanswered_creates: Map<String, Value>,
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
     #[serde(rename = "dissolving")]
     pub is_dissolving: bool,
@@ -302,7 +304,11 @@ impl Record {
         // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
         let invalid = |problem: String| {
             Error::new(Code::InvalidState, format!("the record of {key} {problem}"))
-                .hint("restore an earlier version of the object from the state bucket, which is versioned")
+                .hint(format!(
+                    "`cdkdctl state restore {} --region {}` brings back the last version that cdkd has written",
+                    key.stack.root(),
+                    key.region
+                ))
                 .detail("stack", key.stack.as_str())
                 .detail("region", key.region.as_str())
         };
@@ -374,6 +380,18 @@ impl Record {
     /// Returns the region that the document names. A record of version 1 may name none.
     pub fn region(&self) -> Option<Region> {
         self.region.as_str()?.parse().ok()
+    }
+
+    /// Whether the record names no other stack or region than this key.
+    pub fn belongs_to(&self, key: &RecordKey) -> bool {
+        self.stack_name.as_str().is_none_or(|name| name == key.stack.as_str())
+            && self.region().is_none_or(|region| region == key.region)
+    }
+
+    /// Makes this the record of a stack.
+    pub fn assign_to(&mut self, key: &RecordKey) {
+        self.stack_name.set(Some(key.stack.to_string()));
+        self.region.set(Some(key.region.to_string()));
     }
 
     /// Raises the version to the current one. Returns the old version if it was lower.

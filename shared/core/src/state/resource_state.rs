@@ -18,6 +18,9 @@ use crate::schema::{changed, does_harm_again};
 use crate::secrets::pattern::Pattern;
 use crate::value::MASK;
 
+/// See [`ResourceState::former_names`]. No type has this name, so nothing takes the value for a generated name.
+pub const GIVEN_NAME: &str = "given";
+
 /// The entry of a record for one resource.
 #[serde_with::apply(
     Field => #[serde(default, skip_serializing_if = "Field::is_absent")],
@@ -403,6 +406,18 @@ impl ResourceState {
         let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
         let is_given = !self.properties()[&property].is_null();
         if is_given { None } else { self.stored_attributes()?.get(&property).and_then(json::scalar) }
+    }
+
+    /// Returns what a stack notes of a resource that somebody has deleted: its generated name by its type, or the name that its
+    /// template gives under [`GIVEN_NAME`].
+    pub fn former_names(&self) -> Option<Value> {
+        if let Some(name) = self.generated_name() {
+            return Some(json!({ self.type_name(): name }));
+        }
+
+        let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
+        let id = self.id();
+        (self.properties()[&property] == id.as_str()).then(|| json!({ GIVEN_NAME: id }))
     }
 
     /// Returns 0 for the first physical resource of a logical id, and one more after each replacement.

@@ -268,6 +268,22 @@ impl ObjectApi for Api {
         })
     }
 
+    fn list_folders<'a>(
+        &'a self,
+        bucket: &'a str,
+        prefix: &'a str,
+        _token: Option<String>,
+    ) -> Response<'a, (Vec<String>, Option<String>)> {
+        request("list folders of", Target::Read, prefix, move |s3| {
+            let folder =
+                |key: &str| Some(format!("{prefix}{}/", key.strip_prefix(prefix)?.split_once('/')?.0));
+            let mut folders: Vec<String> =
+                s3.list(bucket, prefix).filter_map(|(key, _)| folder(key)).collect();
+            folders.dedup();
+            Ok((folders, None))
+        })
+    }
+
     fn list_versions<'a>(
         &'a self,
         bucket: &'a str,

@@ -7,6 +7,7 @@ mod restore;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 pub(super) use self::clean_up::orphaned;
 use super::engine::{Engine, RecordedResource, all_recorded, finish};
@@ -21,6 +22,9 @@ use crate::state::{Change, ResourceState};
 
 /// The seconds from which a create is not awaited before the earlier version is restored.
 const SLOW_CREATE: u64 = 30;
+
+/// How long the restores of a cancelled deploy wait for the calls of other resources.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How far a rollback goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +91,7 @@ impl<'r> Rollback<'r> {
 
         let mut found = all_recorded(&engine.record());
         let mut errors = Vec::new();
-        finish!(self.recover(is_resumed, |step| !is_slow_create(step)).await?);
+        finish!(Box::pin(self.recover_before_restore(is_resumed)).await?);
         found.extend(all_recorded(&engine.record()));
         finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
         if self.scope == UndoScope::Restore {
@@ -111,6 +115,37 @@ impl<'r> Rollback<'r> {
         }
         errors.extend(self.differences(&errors));
         Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
+    }
+
+    /// Recovers the open calls that decide what there is to restore. After a cancellation, some may go on for long. The resources
+    /// without such a call are restored in the meantime.
+    async fn recover_before_restore(&self, is_resumed: bool) -> Result<End> {
+        let engine = self.engine;
+        let is_meant = |step: &Step| !is_slow_create(step);
+        if !engine.giving_up.is_on() {
+            return self.recover(is_resumed, is_meant).await;
+        }
+
+        let end_of_budget = engine.waits_until.get();
+        let mut busy_before = None;
+        loop {
+            engine.waits_until.set(end_of_budget.min(engine.host.now() + PATIENCE));
+            let end = self.recover(is_resumed, is_meant).await;
+            engine.waits_until.set(end_of_budget);
+
+            let end = end?;
+            if end == End::Done || engine.is_late() {
+                return Ok(end);
+            }
+
+            let busy =
+                Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
+            if busy != busy_before {
+                // The restore after the last call tries again what fails here, and reports it.
+                finish!(collect(Box::pin(self.restore_idle()).await, &mut Vec::new())?);
+                busy_before = busy;
+            }
+        }
     }
 
     /// Whether a restore has found its name taken, and one of the resources that were `found` is gone by now.

@@ -24,6 +24,15 @@ use crate::template::DeletionPolicy;
 
 impl Rollback<'_> {
     pub(super) async fn restore_all(&self) -> Result<End> {
+        self.restore_where(|_| true).await
+    }
+
+    /// Restores the resources that no open call may change.
+    pub(super) async fn restore_idle(&self) -> Result<End> {
+        self.restore_where(|address| self.engine.is_idle(address)).await
+    }
+
+    async fn restore_where(&self, is_meant: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
         let engine = self.engine;
         self.unrestored.take();
         engine.to_delete.replace(self.plan.applies.iter().filter_map(|step| self.doomed(step)).collect());
@@ -32,6 +41,7 @@ impl Rollback<'_> {
         let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
         let mut steps = rollback::undo(&before, &engine.record(), &ids);
         steps.retain(|step| match step {
+            _ if !is_meant(step.logical_id()) => false,
             Undo::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });

@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::provider::Intent;
 use crate::provider::temporary_stack::CANNOT_IMPORT;
+use crate::provider::{CANCELLED, Intent};
 use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
@@ -270,6 +270,7 @@ pub(crate) fn failed_call(
         CANNOT_IMPORT => {
             "resolve what keeps CloudFormation from the resource, or replace that with `--recreate`"
         }
+        CANCELLED => "the request was cancelled; deploy the app that you want",
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message comes from the AWS service; correct the cause and start the run again",
     };

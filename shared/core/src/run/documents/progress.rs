@@ -53,6 +53,9 @@ pub struct RunningStep {
     pub since: String,
     /// The same time.
     pub started: Timestamp,
+    /// If the step waits for the handler of a custom resource, the time until which that may answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Timestamp>,
 }
 
 /// A resource whose turn has not come.
@@ -89,6 +92,7 @@ impl Progress {
                 operation: planned.get(address).map(|step| step.operation),
                 since: format_time(*since),
                 started: *since,
+                deadline: None,
             })
             .collect();
         let waiting: Vec<WaitingStep> = schedule

@@ -187,8 +187,12 @@ pub fn digest_of_records(stack: &UnplannedStack) -> Digest {
 }
 
 /// A run confirms [doubtful](crate::state::ResourceState::is_doubtful) resources before it plans, and a dry run does not. A resource
-/// that turns out to be gone still changes the record.
+/// that turns out to be gone still changes the record. The same holds for the late answers of handlers.
 fn without_doubts(mut record: Value) -> Value {
+    if let Some(Value::Object(deploy)) = record.get_mut("deploy") {
+        deploy.shift_remove("unansweredCreates");
+    }
+
     for field in ["resources", "pendingDeletes"] {
         let states: Vec<&mut Value> = match record.get_mut(field) {
             Some(Value::Object(by_address)) => by_address.values_mut().collect(),

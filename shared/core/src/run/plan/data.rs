@@ -183,9 +183,10 @@ impl RunPlan<'_> {
             );
         }
         if step.operation == Operation::Replace && abandons_data(step) {
-            return Some(
-                "to get the store of an earlier deploy back, use `cdkdctl rollback`; otherwise ".to_owned(),
-            );
+            return Some(format!(
+                "to get the store of an earlier deploy back, find its run with `cdkdctl history {0}`, and use `cdkdctl rollback {0} --to RUN`; otherwise ",
+                key.stack
+            ));
         }
         if let Some(leftover) = step.before.as_ref().filter(|state| state.failed_delete().is_some()) {
             return Some(format!("leave it in AWS with `{}`, or ", release_command(key, leftover)));

@@ -327,7 +327,7 @@ impl Judge<'_> {
         }
         self.saved_plan(&changing);
         self.verdict.refuse(self.external.alarm.clone().map(|found| match found {
-            Ok(problem) => problem.before_deploy(),
+            Ok(problem) => problem.before_deploy(&changing),
             Err(error) => error,
         }));
         let Some(function) = guards.rules.reviewer(&changing) else { return };

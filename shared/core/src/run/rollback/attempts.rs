@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::target::ReadRun;
+use super::target::{NamedStacks, ReadRun};
 use crate::error::Error;
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
@@ -42,14 +42,20 @@ impl<'l> Attempts<'l> {
         Self { last, earlier: Vec::new() }
     }
 
-    /// Finds the attempts that have led to a run.
+    /// Finds the attempts that have led to a run. If stacks are `named`, only the failures count of these, and of the stacks that
+    /// references tie to them.
     ///
     /// # Errors
     /// Returns the errors of the reader.
-    pub async fn up_to<R: LogReader>(last: ReadRun<'l>, log: &'l Log, reader: &R) -> Result<Self, R::Error> {
+    pub async fn up_to<R: LogReader>(
+        last: ReadRun<'l>,
+        named: &NamedStacks,
+        log: &'l Log,
+        reader: &R,
+    ) -> Result<Self, R::Error> {
         let mut attempts = Self::only(last);
 
-        while let Some(runs) = attempts.next_incomplete(log, reader).await? {
+        while let Some(runs) = attempts.next_incomplete(named, log, reader).await? {
             attempts.earlier.extend(runs);
             attempts.earlier.sort_by_key(|(run, _)| std::cmp::Reverse(run.at));
         }
@@ -62,18 +68,20 @@ impl<'l> Attempts<'l> {
     /// Returns the errors of the reader.
     pub async fn beginning_with<R: LogReader>(
         first: &ReadRun<'l>,
+        named: &NamedStacks,
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<Self>, R::Error> {
         let (run, summary) = first;
-        let stacks = summary.keys();
+        let stacks = tied_stacks(named, summary);
         let later = || log.runs.iter().filter(|other| other.at > run.at && other.is_deploy());
         let of_stacks = later().find(|other| !other.changed.is_disjoint(&stacks));
         let of_owner = later().find(|other| other.owner == run.owner);
 
         if !log.is_marked_complete(run) {
             for last in [of_owner, of_stacks].into_iter().flatten() {
-                let attempts = Self::up_to((last, reader.read_summary(last).await?), log, reader).await?;
+                let attempts =
+                    Self::up_to((last, reader.read_summary(last).await?), named, log, reader).await?;
                 if attempts.first() == *run {
                     return Ok(Some(attempts));
                 }
@@ -86,21 +94,23 @@ impl<'l> Attempts<'l> {
     /// if one of these is complete, or belongs to another app.
     async fn next_incomplete<R: LogReader>(
         &self,
+        named: &NamedStacks,
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<Vec<ReadRun<'l>>>, R::Error> {
         // A redeploy only repeats what it finds, whether that is complete or not.
         let runs = || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
-        let stacks: BTreeSet<RecordKey> = self.all().flat_map(|(_, summary)| summary.keys()).collect();
+        let stacks: BTreeSet<RecordKey> =
+            self.all().flat_map(|(_, summary)| tied_stacks(named, summary)).collect();
 
         let previous = runs().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
         let Some(previous) = previous.filter(|run| !log.is_marked_complete(run)) else { return Ok(None) };
         let summary = reader.read_summary(previous).await?;
-        if !self.is_attempt(previous, &summary, log, reader).await? {
+        if !self.is_attempt(previous, &summary, named, log, reader).await? {
             return Ok(None);
         }
 
-        let its_stacks = summary.keys();
+        let its_stacks = tied_stacks(named, &summary);
         let between: Vec<&LoggedRun> =
             runs().filter(|run| run.at > previous.at && self.all().all(|(known, _)| known != run)).collect();
         let mut found = vec![(previous, summary)];
@@ -112,7 +122,7 @@ impl<'l> Attempts<'l> {
 
             let summary = reader.read_summary(run).await?;
             if has_changed_them || !summary.keys().is_disjoint(&previous.changed) {
-                if !self.is_attempt(run, &summary, log, reader).await? {
+                if !self.is_attempt(run, &summary, named, log, reader).await? {
                     return Ok(None);
                 }
                 found.push((run, summary));
@@ -125,16 +135,27 @@ impl<'l> Attempts<'l> {
         &self,
         run: &LoggedRun,
         summary: &DeploySummary,
+        named: &NamedStacks,
         log: &Log,
         reader: &R,
     ) -> Result<bool, R::Error> {
-        let is_of_other_app =
-            summary.app.as_ref().zip(self.last.1.app.as_ref()).is_some_and(|(one, other)| one != other);
-        if is_of_other_app || is_complete(run, summary, log, reader).await? {
+        if summary.app.as_ref().zip(self.last.1.app.as_ref()).is_some_and(|(one, other)| one != other) {
             return Ok(false);
         }
 
-        Ok(!is_confirmed(run, summary, self.last.0, log, reader).await?)
+        // A run that has none of the named stacks belongs to the attempts only through their ties.
+        let tied = tied_stacks(named, summary);
+        let mut summary = summary.clone();
+        let mut run = run.clone();
+        if !named.patterns.is_empty() && !tied.is_empty() {
+            summary.stacks.retain(|stack| tied.contains(&stack.key()));
+            run.changed.retain(|key| tied.contains(key));
+        }
+
+        if is_complete(&run, &summary, log, reader).await? {
+            return Ok(false);
+        }
+        Ok(!is_confirmed(&run, &summary, self.last.0, log, reader).await?)
     }
 
     /// Returns all attempts, the newest first.
@@ -170,6 +191,49 @@ impl<'l> Attempts<'l> {
             }
         }
         (merged_run, merged)
+    }
+
+    /// Returns the command that undoes all attempts.
+    pub fn command(&self, log: &Log) -> String {
+        let stacks = self.all().flat_map(|(run, _)| &run.changed);
+        super::command(stacks.filter(|key| log.histories.contains_key(key)), &self.first().name)
+    }
+
+    /// If each attempt has undone itself, returns a notice that names the release which is live, and how to undo that.
+    ///
+    /// # Errors
+    /// Returns the errors of the reader.
+    pub async fn notice_of_live_release<R: LogReader>(
+        &self,
+        named: &NamedStacks,
+        log: &'l Log,
+        reader: &R,
+    ) -> Result<Option<String>, R::Error> {
+        for (run, _) in self.all() {
+            for (stack, key, _) in entries_of(run, log).into_iter().filter(|(stack, ..)| named.have(stack)) {
+                if log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_undone {
+                    return Ok(None);
+                }
+            }
+        }
+
+        let stacks: BTreeSet<RecordKey> =
+            self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.have(key)).collect();
+        let mut earlier =
+            log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
+        let Some(live) = earlier.find(|run| !run.changed.is_disjoint(&stacks)).filter(|run| run.is_deploy())
+        else {
+            return Ok(None);
+        };
+
+        Ok(Some(format!(
+            "the run `{}` has been undone already; the release of the run `{}` of {}{} is live, and `{}` undoes that",
+            self.last.0.name,
+            live.name,
+            format_time(live.at),
+            reader.read_summary(live).await?.claims.as_suffix(),
+            super::command(live.changed.iter().filter(|key| named.have(key)), &live.name)
+        )))
     }
 
     /// Returns a line for each attempt, with its time, its person and its commit.
@@ -208,8 +272,29 @@ impl<'l> Attempts<'l> {
     }
 }
 
-/// Whether a deploy between an incomplete run and a later one has found nothing to change in the stacks that the first was to change.
-/// The app has then dropped what had failed, and kept the rest.
+/// Returns the named stacks of a run, and those that need them or that they need, also through others.
+fn tied_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<RecordKey> {
+    if named.patterns.is_empty() {
+        return summary.keys();
+    }
+
+    let order = summary.order();
+    let mut tied: BTreeSet<RecordKey> = summary.keys().into_iter().filter(|key| named.have(key)).collect();
+    loop {
+        let known = tied.len();
+        for (stack, needs) in &order {
+            if tied.contains(stack) || !needs.is_disjoint(&tied) {
+                tied.extend(needs.iter().chain([stack]).cloned());
+            }
+        }
+        if tied.len() == known {
+            return tied;
+        }
+    }
+}
+
+/// Whether the deploys between an incomplete run and a later one have found nothing to change in the stacks that the first was to
+/// change, together or one by one. The app has then dropped what had failed, and kept the rest.
 pub(super) async fn is_confirmed<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
@@ -217,8 +302,11 @@ pub(super) async fn is_confirmed<R: LogReader>(
     log: &Log,
     reader: &R,
 ) -> Result<bool, R::Error> {
+    let mut confirmed = DeploySummary::default();
+
     for unchanged in log.confirmations_between(run, later) {
-        if summary.is_covered_by(&reader.read_summary(unchanged).await?) {
+        confirmed.stacks.extend(reader.read_summary(unchanged).await?.stacks);
+        if summary.is_covered_by(&confirmed) {
             return Ok(true);
         }
     }
@@ -262,6 +350,11 @@ pub(super) async fn is_complete<R: LogReader>(
     }
 
     for (stack, key, next) in entries_of(run, log) {
+        // The caller may ask only about some of the stacks. Those that only follow are in no summary.
+        if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
+            continue;
+        }
+
         let afterwards = match next {
             Some(next) => next.before.clone(),
             None => present_revision(stack, reader.read_record(stack).await?.as_deref()),

@@ -18,12 +18,29 @@ use crate::json;
 use crate::name::RecordKey;
 use crate::revision::Revision;
 use crate::revision::history::{EntryKey, History};
-use crate::revision::log::RollbackPoint;
+use crate::revision::log::{BEFORE, RollbackPoint};
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
+use crate::text::quoted;
 
 /// The value of `rollbackTo` that undoes the last deploy.
 pub const PREVIOUS: &str = "previous";
+
+/// Returns the command that takes stacks back to how they were before a run. Without stacks it means all that the run has had, and
+/// so it does for too many to name.
+pub fn command<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, run: &str) -> String {
+    const NAMED: usize = 20;
+
+    let mut names: Vec<&str> = stacks.into_iter().map(|key| key.stack.as_str()).collect();
+    names.sort_unstable();
+    names.dedup();
+    if names.len() > NAMED {
+        names.clear();
+    }
+
+    let target = format!("{}{BEFORE}", quoted(run));
+    [&["cdkdctl", "rollback"], names.as_slice(), &["--to", &target]].concat().join(" ")
+}
 
 pub fn refusal(message: impl Into<String>) -> Error {
     Error::new(Code::CannotRollBack, message)

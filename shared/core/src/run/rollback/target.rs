@@ -110,6 +110,8 @@ impl NamedStacks {
 pub enum Deployer {
     /// Any deploy of the named stacks is meant.
     Anybody,
+    /// The same, but the stacks stand for an app without a name. A stack that it has dropped since counts too.
+    AppOfStacks,
     App(String),
     Caller(String),
 }
@@ -145,7 +147,8 @@ impl LastDeploy {
             self.check_has_one_app(&last, log, reader).await?;
         }
 
-        let attempts = Attempts::up_to(last, log, reader).await?;
+        let named = if self.deployer == Deployer::Anybody { &self.stacks } else { &NamedStacks::default() };
+        let attempts = Attempts::up_to(last, named, log, reader).await?;
         self.check_is_not_undone(log, &attempts, reader).await?;
         Ok(attempts)
     }
@@ -199,7 +202,7 @@ impl LastDeploy {
     /// Whether a run is one of the deployer. `None` means that its key does not tell, so its summary has to be read.
     fn is_own(&self, run: &LoggedRun) -> Option<bool> {
         match (&self.deployer, &run.owner) {
-            (Deployer::Anybody, _) => Some(true),
+            (Deployer::Anybody | Deployer::AppOfStacks, _) => Some(true),
             (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
             (Deployer::Caller(name), Some(owner)) if *owner == owner_of(None, name) => Some(true),
             _ => None,
@@ -264,7 +267,7 @@ impl LastDeploy {
 
     fn has_made(&self, summary: &DeploySummary) -> bool {
         match &self.deployer {
-            Deployer::Anybody => true,
+            Deployer::Anybody | Deployer::AppOfStacks => true,
             Deployer::App(name) => summary.app.as_ref() == Some(name),
             Deployer::Caller(name) => !name.is_empty() && summary.claims.started_by == *name,
         }
@@ -274,7 +277,7 @@ impl LastDeploy {
         let whose = match &self.deployer {
             Deployer::App(name) => format!("the app `{name}`"),
             Deployer::Caller(_) => "yours".to_owned(),
-            Deployer::Anybody => "these stacks".to_owned(),
+            Deployer::Anybody | Deployer::AppOfStacks => "these stacks".to_owned(),
         };
         refusal(format!("the history has no deploy of {whose}"))
             .hint("name the stacks, or a run with `--to`; `cdkdctl history` lists them")

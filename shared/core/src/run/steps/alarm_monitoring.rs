@@ -14,7 +14,7 @@ use crate::input::execution::StartDeploy;
 use crate::input::options::{OnExportChange, Options};
 use crate::name::RecordKey;
 use crate::references::abridged;
-use crate::run::{Run, document};
+use crate::run::{Run, document, rollback};
 use crate::timestamp::{Timestamp, whole_seconds};
 
 /// The time between two polls. The history of an alarm tells what has happened in between.
@@ -33,10 +33,12 @@ pub enum AlarmProblem {
 
 impl AlarmProblem {
     /// Returns the error of a deploy that has not changed anything yet.
-    pub(crate) fn before_deploy(&self) -> Error {
-        Error::new(Code::AlarmTriggered, format!("{self}, so nothing is deployed")).hint(
-            "go back with `cdkdctl rollback`, or name other alarms with `--rollback-trigger-alarm-arns`; `none` takes them off the stacks",
-        )
+    pub(crate) fn before_deploy(&self, stacks: &[RecordKey]) -> Error {
+        let names: Vec<String> = stacks.iter().map(|key| key.stack.to_string()).collect();
+        Error::new(Code::AlarmTriggered, format!("{self}, so nothing is deployed")).hint(format!(
+            "undo the last deploy with `cdkdctl rollback {}`, or name other alarms with `--rollback-trigger-alarm-arns`; `none` takes them off the stacks",
+            abridged(&names, 10, " ")
+        ))
     }
 
     /// Returns the error of a deploy that has begun to change its stacks.
@@ -53,7 +55,8 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     }
     let flag = if options.on_export_change == OnExportChange::Follow { " --update-consumers" } else { "" };
     error.hint(format!(
-        "the stacks stay as they are, and nothing was deleted: go back with `cdkdctl rollback{flag}`, or deploy again"
+        "the stacks stay as they are, and nothing was deleted: go back with `{}{flag}`, or deploy again",
+        rollback::command([], &run.name)
     ))
 }
 
@@ -131,8 +134,9 @@ impl RollbackReport {
         };
         let failure = if !left.is_empty() {
             let hint = format!(
-                "`cdkdctl logs {}` says why, and `cdkdctl rollback` goes back from here",
-                deploy.name
+                "`cdkdctl logs {}` says why, and `{}` goes back from here",
+                deploy.name,
+                rollback::command(&left, &deploy.name)
             );
             Some((format!("the rollback is not complete in {}", list(&left)), hint))
         } else if !staged.is_empty() {
@@ -140,7 +144,8 @@ impl RollbackReport {
                 "the rollback has undone this run, but not the earlier one that has ended while it watched {}",
                 list(staged)
             );
-            Some((message, "`cdkdctl rollback` undoes the last deploy".to_owned()))
+            let names: Vec<String> = staged.iter().map(|key| key.stack.to_string()).collect();
+            Some((message, format!("`cdkdctl rollback {}` undoes both", abridged(&names, 10, " "))))
         } else {
             None
         };

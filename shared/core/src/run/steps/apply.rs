@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::rollback::Undo;
-use crate::run::{Document, StackRef, document};
+use crate::run::{Document, StackRef, cancellation, document};
 use crate::stack_plan::{Operation, Step};
 use crate::timestamp::Timestamp;
 
@@ -157,7 +157,7 @@ pub enum AfterFailure {
 pub fn after_failure(error: &Error, rollback: bool) -> AfterFailure {
     match error.code() {
         Code::LockLostError | Code::InternalError => AfterFailure::Raise,
-        _ if rollback => AfterFailure::RollBack,
+        _ if rollback || cancellation::is_cause_of(error) => AfterFailure::RollBack,
         _ => AfterFailure::Fail,
     }
 }

@@ -37,6 +37,9 @@ pub struct Begun {
     /// Whether an earlier run has left moves that are not finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
+    /// Whether the history says that the deploy before this one has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_deploy: bool,
     /// See [`Deploy::is_staged`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_staged: bool,
@@ -69,6 +72,7 @@ impl Begun {
             version: records.stored(&StackPath::ROOT).map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
+            has_failed_deploy: false,
             is_moving: records.record.has_unfinished_moves(),
             is_staged: records.record.is_staged(),
             at: Timestamp::EPOCH,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::assembly::glob::glob_matches;
 use crate::assembly::input::Claims;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, StackName};
 use crate::references::abridged;
 use crate::run::Run;
 use crate::run::documents::saved_plan::id_of;
@@ -37,6 +37,11 @@ pub struct Rules {
 
 fn covers(patterns: &[String], key: &RecordKey) -> bool {
     patterns.iter().any(|pattern| glob_matches(pattern.trim(), key.stack.as_str()))
+}
+
+/// Whether any name of a stack matches the pattern of a rule. A construct path such as `Prod/*` does not.
+pub fn can_match_stack(pattern: &str) -> bool {
+    pattern.replace(['*', '?'], "a").parse::<StackName>().is_ok()
 }
 
 impl Rules {

@@ -108,6 +108,8 @@ pub struct UnplannedStack {
     pub retire: BTreeMap<ExportName, Vec<String>>,
     /// When the run has locked its stacks.
     pub begun_at: Timestamp,
+    /// Whether the history says that the deploy before this one has failed.
+    pub has_failed_deploy: bool,
     /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
     pub open_calls: BTreeSet<ResourceAddress>,
     /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
@@ -153,6 +155,7 @@ impl UnplannedStack {
             only_forgets: false,
             retire: BTreeMap::new(),
             begun_at: Timestamp::EPOCH,
+            has_failed_deploy: false,
             open_calls: BTreeSet::new(),
             has_healed_attributes: false,
             has_extended_expiry: false,

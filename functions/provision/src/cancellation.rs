@@ -1,0 +1,52 @@
+//! Looks whether somebody has [cancelled](cdkd_core::run::cancellation) the deploy, while a job is at work.
+
+use std::convert::Infallible;
+use std::pin::pin;
+
+use cdkd_aws::store::stack::Session;
+use cdkd_aws::system;
+use cdkd_core::lifecycle::Engine;
+use cdkd_core::run::RunOperation;
+use cdkd_core::run::cancellation::INTERVAL;
+use cdkd_core::timestamp::Timestamp;
+use futures::future::{self, Either};
+
+use crate::jobs::Job;
+
+/// Does the work, and tells its engine of a cancellation. Work that takes less than the interval costs no request.
+pub(crate) async fn while_watching<T>(
+    session: &Session,
+    engine: &Engine<'_>,
+    job: &Job<'_>,
+    work: impl Future<Output = T>,
+) -> T {
+    if session.run.operation != RunOperation::Deploy {
+        return work.await;
+    }
+
+    match future::select(pin!(work), pin!(watch(session, engine, job))).await {
+        Either::Left((done, _)) => done,
+        Either::Right((never, _)) => match never {},
+    }
+}
+
+async fn watch(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infallible {
+    loop {
+        system::sleep(INTERVAL).await;
+        let Some(requested_at) = session.invocation.runs.cancelled_at(&session.run).await else { continue };
+
+        match job {
+            // The calls are those of an earlier run.
+            Job::Recover => engine.give_up_calls(Timestamp::MAX),
+            // The next invocation finds the cancellation before its first step, and leaves the deletes to a later run.
+            Job::CleanUp => engine.interrupt(),
+            Job::RollBack(rollback) if !rollback.has_had_turn() => {
+                engine.give_up_calls(requested_at + INTERVAL);
+                engine.cancel(requested_at);
+            }
+            Job::Apply | Job::RollBack(_) | Job::Undo(_) => engine.cancel(requested_at),
+            // Early creates end with their producers.
+            Job::CreateEarly(_) | Job::PublishProxy => {}
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Fetches what the core needs to tell whether a record is [lost](cdkd_core::revision::lost).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::address::StackPath;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::{RecordKey, Region, StackName};
+use cdkd_core::revision::log::listed_folder;
+use cdkd_core::revision::lost::{self, Evidence, LostRecord, StoredVersion, Traces, Versions};
+use cdkd_core::revision::restore::Restoration;
+use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::state::Record;
+use cdkd_core::state::tree::NESTED;
+use cdkd_core::timestamp::Timestamp;
+use cdkd_core::{Code, Error, Result};
+
+use crate::settings;
+use crate::store::estate::Estate;
+use crate::store::records::RecordTree;
+use crate::store::state::StateBucket;
+use crate::store::{Condition, Written};
+use crate::tasks::{UNLIMITED, try_concurrently};
+
+/// How many of the earlier versions of a record are read. The lifecycle rule of the bucket keeps as many.
+const VERSIONS_READ: usize = 10;
+/// How many stacks are examined at the same time.
+const AT_ONCE: usize = 32;
+
+/// Finds lost records.
+#[derive(Clone, Copy)]
+pub struct LostRecords<'a> {
+    state: &'a StateBucket,
+}
+
+impl StateBucket {
+    pub fn lost_records(&self) -> LostRecords<'_> {
+        LostRecords { state: self }
+    }
+}
+
+impl<'a> LostRecords<'a> {
+    /// Lists what runs have left beside the record of a stack.
+    pub async fn traces(self, key: &RecordKey) -> Result<Traces> {
+        let settings = &self.state.settings;
+        let listed =
+            self.state.aws.store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
+        let objects = listed.into_iter().map(|object| (object.key, object.modified)).collect();
+        Ok(Traces::new(key, &settings.prefix, objects))
+    }
+
+    /// Refuses records that were just read, if one of them is lost. Without `traces`, only the records themselves can raise a doubt.
+    pub async fn check(self, key: &RecordKey, tree: &RecordTree, traces: Option<&Traces>) -> Result<()> {
+        if tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root())) {
+            return self.refuse(key).await;
+        }
+        Ok(())
+    }
+
+    /// Fails if the record of a stack, or of one that is nested in it, is lost.
+    pub async fn refuse(self, root: &RecordKey) -> Result<()> {
+        self.of_stack(root).await?.first().map_or(Ok(()), |lost| Err(lost.to_error()))
+    }
+
+    /// Returns the lost records of a stack and its nested stacks, each after that of its parent. This reads everything anew, so
+    /// that the writes of a run in progress are seen in their order.
+    pub fn of_stack<'f>(self, root: &'f RecordKey) -> Pending<'f, Result<Vec<LostRecord>>>
+    where
+        'a: 'f,
+    {
+        Box::pin(async move {
+            let traces = self.traces(root).await?;
+            let versions = self.versions(root).await?;
+            let log = if traces.need_log(&versions) { Some(self.state.log().await?) } else { None };
+
+            let mut found = Vec::new();
+            let evidence = Evidence::OfRoot { traces: &traces, log: log.as_ref() };
+            let record = examine(root, versions, evidence, &mut found);
+            let is_deployed_by_cdkd = record.as_ref().is_some_and(Record::is_intact);
+
+            let mut waiting = nested_paths(StackPath::root(), record.as_ref());
+            while let Some(path) = waiting.pop() {
+                let key = path.record_key(root);
+                let versions = self.versions(&key).await?;
+                let record = examine(&key, versions, Evidence::OfParent { is_deployed_by_cdkd }, &mut found);
+                waiting.extend(nested_paths(&path, record.as_ref()));
+            }
+            Ok(found)
+        })
+    }
+
+    /// Returns the version that cdkd has written last, if the versions show that the current one is another.
+    pub(crate) async fn replaced_record(self, key: &RecordKey) -> Result<Option<Record>> {
+        let versions = self.versions(key).await?;
+        Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.last_written))
+    }
+
+    /// Returns the lost records of the stacks of a region that a listing of the records lacks.
+    pub async fn missing_in(self, region: &Region, estate: &Estate) -> Result<Vec<LostRecord>> {
+        let settings = &self.state.settings;
+        let folder = listed_folder(&settings.prefix);
+        let names = self.state.aws.store.folders(&settings.state_bucket, &folder).await?;
+        let listed: BTreeSet<&RecordKey> = estate.records.iter().map(|(key, _)| key).collect();
+
+        let stacks = names.iter().filter_map(|name| name.parse::<StackName>().ok());
+        let keys =
+            stacks.filter(|stack| !stack.is_nested()).map(|stack| RecordKey::new(stack, region.clone()));
+        let lost = keys.filter(|key| !listed.contains(key)).map(|key| async move {
+            let is_known = self.traces(&key).await?.contradict(None);
+            if is_known { self.of_stack(&key).await } else { Ok(Vec::new()) }
+        });
+        Ok(try_concurrently(AT_ONCE, lost).await?.concat())
+    }
+
+    /// Returns all lost records of the installation.
+    pub async fn all(self, estate: &Estate) -> Result<Vec<LostRecord>> {
+        let mut stacks = self.traces_below(&listed_folder(&self.state.settings.prefix)).await?;
+        for (key, _) in estate.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
+            stacks.entry(key.clone()).or_default();
+        }
+
+        let lost = stacks.into_iter().map(|(key, objects)| async move {
+            let traces = Traces::new(&key, &self.state.settings.prefix, objects);
+            let is_doubtful = match self.state.other_records().tree(&key, &[]).await {
+                Ok(tree) => tree.is_doubtful() || traces.contradict(tree.root()),
+                Err(error) if error.code() == Code::InvalidState => true,
+                Err(error) if error.code() == Code::UnsupportedStateVersion => false,
+                Err(error) => return Err(error),
+            };
+            if is_doubtful { self.of_stack(&key).await } else { Ok(Vec::new()) }
+        });
+        Ok(try_concurrently(AT_ONCE, lost).await?.concat())
+    }
+
+    /// Writes a record in the place of a lost one, as its latest version. The caller holds the lock.
+    pub async fn replace(self, lost: &LostRecord, restoration: &Restoration) -> Result<()> {
+        let store = &self.state.aws.store;
+        let bucket = &self.state.settings.state_bucket;
+        let place = lost.key.state(&self.state.settings.prefix);
+
+        let mut record = restoration.record.clone();
+        record.touch(settings::now());
+        let condition =
+            lost.current.as_ref().map_or(Condition::Absent, |current| Condition::Matches(&current.etag));
+        if let Written::Yes(etag) = store.put(bucket, &place, record.to_bytes(), condition).await?
+            && (!restoration.is_deleted || store.delete_matching(bucket, &place, &etag).await?)
+        {
+            return Ok(());
+        }
+
+        let message = format!("the record of {} has changed while it was restored", lost.key);
+        Err(Error::new(Code::StateConflict, message).hint("run the command again"))
+    }
+
+    /// Returns the regions in which runs have left something of the stacks of a name.
+    pub async fn regions_with_traces(self, name: &StackName) -> Result<BTreeSet<Region>> {
+        let folder = format!("{}{name}/", listed_folder(&self.state.settings.prefix));
+        Ok(self.traces_below(&folder).await?.into_keys().map(|key| key.region).collect())
+    }
+
+    /// Lists a folder, and returns the objects of each stack that is not nested.
+    async fn traces_below(self, folder: &str) -> Result<BTreeMap<RecordKey, Vec<(String, Timestamp)>>> {
+        let settings = &self.state.settings;
+        let top = listed_folder(&settings.prefix);
+
+        let mut stacks: BTreeMap<RecordKey, Vec<_>> = BTreeMap::new();
+        for object in self.state.aws.store.list(&settings.state_bucket, folder).await? {
+            let mut segments = object.key.strip_prefix(&top).unwrap_or_default().split('/');
+            if let (Some(stack), Some(region)) = (segments.next(), segments.next())
+                && let Ok(key) = RecordKey::parse(stack, region)
+                && !key.stack.is_nested()
+            {
+                stacks.entry(key).or_default().push((object.key, object.modified));
+            }
+        }
+        Ok(stacks)
+    }
+
+    /// Reads the current version of a record, and the latest ones before it.
+    async fn versions(self, key: &RecordKey) -> Result<Versions> {
+        let settings = &self.state.settings;
+        let store = &self.state.aws.store;
+        let bucket = &settings.state_bucket;
+        let place = key.state(&settings.prefix);
+        let lock = key.lock(&settings.prefix);
+
+        // The lock comes before the record in the listing, so the first page has the latest versions of both.
+        let folder = format!("{}/{}/{}/", settings.prefix, key.stack, key.region);
+        let page = store.list_versions(bucket, &folder, None).await?;
+        let listed: Vec<StoredObject> =
+            page.versions.into_iter().filter(|object| object.key == place).collect();
+        let current = listed.iter().find(|object| object.current);
+        let earlier = listed.iter().filter(|object| !object.current);
+
+        let place = &place;
+        let read = |object: &StoredObject| {
+            let version = object.version.clone().unwrap_or_default();
+            async move {
+                let found = store.get_listed(bucket, place, &version).await?;
+                Ok::<_, Error>(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
+            }
+        };
+        let wanted = current.into_iter().chain(earlier.clone().take(VERSIONS_READ));
+        let mut versions = try_concurrently(UNLIMITED, wanted.map(read)).await?.into_iter();
+
+        let current_version = if current.is_some() { versions.next() } else { None };
+        if current_version.as_ref().is_some_and(Option::is_none) {
+            let message = format!("the record of {key} was replaced while it was read");
+            return Err(Error::new(Code::ServiceUnavailable, message).hint("try it again"));
+        }
+
+        Ok(Versions {
+            current: current_version.flatten(),
+            earlier: versions.flatten().collect(),
+            is_repeated: current
+                .is_some_and(|current| earlier.clone().any(|object| object.etag == current.etag)),
+            has_tool_unlocked: page.markers.iter().any(|((marked, _), _)| *marked == lock),
+        })
+    }
+}
+
+/// Adds a record to `found` if it is lost. Returns the version that says which stacks are nested in it.
+fn examine(
+    key: &RecordKey,
+    versions: Versions,
+    evidence: Evidence<'_>,
+    found: &mut Vec<LostRecord>,
+) -> Option<Record> {
+    let current = versions.current.as_ref().and_then(StoredVersion::record).cloned();
+    let Some(lost) = lost::examine(key, versions, evidence) else { return current };
+
+    let last_written = lost.last_written.clone();
+    found.push(lost);
+    last_written
+}
+
+fn nested_paths(path: &StackPath, record: Option<&Record>) -> Vec<StackPath> {
+    let states = record.into_iter().flat_map(Record::resource_states);
+    states
+        .filter(|(_, state)| state.type_name() == NESTED)
+        .map(|(logical_id, _)| path.child(logical_id))
+        .collect()
+}

@@ -1,0 +1,475 @@
+//! Tells whether the record of a stack is the one that cdkd has written last. `docs/storage.md` describes the rules.
+//!
+//! The check has two stages, so that a deploy pays only one listing. [`is_doubtful`] and [`Traces::contradict`] look at what a
+//! run reads anyway. Only if one of them objects, [`examine`] decides from the versions of the record.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::history::{self, Before, EntryKey, History};
+use super::log::Log;
+use crate::error::{Code, Error};
+use crate::name::RecordKey;
+use crate::state::Record;
+use crate::timestamp::Timestamp;
+
+/// How long after its own timestamp S3 has stored a record that cdkd has written, at most.
+const WRITE_TIME: Duration = Duration::from_secs(1);
+/// How far the clocks of two writers may differ.
+const CLOCK_SKEW: Duration = Duration::from_mins(1);
+
+/// What is wrong with a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Loss {
+    Missing,
+    Damaged,
+    OfAnotherStack,
+    Older,
+}
+
+impl Loss {
+    /// Returns a sentence about the record of a stack.
+    pub fn describe(self, key: &RecordKey) -> String {
+        let problem = match self {
+            Self::Missing => "is missing, although cdkd has deployed the stack and has not removed it",
+            Self::Damaged => "is damaged",
+            Self::OfAnotherStack => "is that of another stack",
+            Self::Older => "is older than the one that cdkd has written last",
+        };
+        format!("the state record of {key} {problem}")
+    }
+
+    /// Returns the commands with which a person goes on.
+    pub fn hint(self, key: &RecordKey) -> String {
+        let command = format!("cdkdctl state restore {} --region {}", key.stack.root(), key.region);
+        let restore = format!("`{command}` brings back the last version that cdkd has written");
+        match self {
+            Self::Damaged => restore,
+            Self::Missing => format!("{restore}; if the stack is meant to be forgotten, add `--accept`"),
+            Self::OfAnotherStack | Self::Older => {
+                format!("{restore}; if the present record is meant, add `--accept`")
+            }
+        }
+    }
+}
+
+/// What to do if the state bucket does not exist.
+pub const WITHOUT_STATE_BUCKET: &str = "if the state bucket was deleted, go on from its copy with `cdkdctl install --parameter StateBucket=COPY`; \
+    otherwise `cdkdctl bootstrap` creates an empty one, after which each deploy builds a twin beside the stack that is running";
+
+/// Returns what to do about a bucket that does not exist. The state bucket may have any name.
+pub fn missing_bucket_hint(bucket: &str) -> &'static str {
+    let purposes = ["runs", "uploads", "responses", "assets"];
+    if purposes.iter().any(|purpose| bucket.starts_with(&format!("cdkd-{purpose}-"))) {
+        return "run `cdkdctl bootstrap`, or correct the bucket's name";
+    }
+    WITHOUT_STATE_BUCKET
+}
+
+/// A record that no plan may be made from.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LostRecord {
+    pub key: RecordKey,
+    pub loss: Loss,
+    /// What the bucket has now.
+    pub current: Option<StoredVersion>,
+    /// The last version that cdkd has written, if the bucket still has it.
+    pub last_written: Option<Record>,
+}
+
+impl LostRecord {
+    /// Returns the refusal of a run.
+    pub fn to_error(&self) -> Error {
+        let code = if self.loss == Loss::Damaged { Code::InvalidState } else { Code::StateRecordLost };
+        Error::new(code, self.loss.describe(&self.key))
+            .hint(self.loss.hint(&self.key))
+            .detail("stack", self.key.stack.as_str())
+            .detail("region", self.key.region.as_str())
+    }
+
+    /// Returns the record that the bucket has now, if that can be read.
+    pub fn current_record(&self) -> Option<&Record> {
+        self.current.as_ref()?.record()
+    }
+}
+
+/// One version of the object with the record.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StoredVersion {
+    pub etag: String,
+    content: Content,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Content {
+    Record(Box<Record>),
+    OfNewerTool,
+    Damaged,
+}
+
+impl StoredVersion {
+    pub fn parse(key: &RecordKey, etag: String, body: &[u8]) -> Self {
+        let content = match Record::parse(body, key) {
+            Ok(record) => Content::Record(Box::new(record)),
+            Err(error) if error.code() == Code::UnsupportedStateVersion => Content::OfNewerTool,
+            Err(_) => Content::Damaged,
+        };
+        Self { etag, content }
+    }
+
+    pub fn record(&self) -> Option<&Record> {
+        match &self.content {
+            Content::Record(record) => Some(record),
+            Content::OfNewerTool | Content::Damaged => None,
+        }
+    }
+}
+
+/// What the bucket has in the folder of a record.
+#[derive(Clone, Debug, Default)]
+pub struct Versions {
+    pub current: Option<StoredVersion>,
+    /// The latest of the earlier versions, the newest first.
+    pub earlier: Vec<StoredVersion>,
+    /// Whether any earlier version has the `ETag` of the current one.
+    pub is_repeated: bool,
+    /// Whether the lock has a delete marker. cdkd removes its locks with all versions, so the command line tool has left it.
+    pub has_tool_unlocked: bool,
+}
+
+impl Versions {
+    /// Returns the latest of the earlier versions that are records of this stack. A copy of an old version keeps its timestamp.
+    fn last_written(&self, key: &RecordKey) -> Option<&Record> {
+        let records = self.earlier.iter().rev().filter_map(StoredVersion::record);
+        records.filter(|record| record.belongs_to(key)).max_by_key(|record| record.written_at())
+    }
+}
+
+/// What runs have left in the [folder](RecordKey::templates) of a stack. A destroy or a release empties that before it deletes the
+/// record.
+#[derive(Clone, Debug)]
+pub struct Traces {
+    key: RecordKey,
+    prefix: String,
+    history: History,
+    /// The keys of all objects with the times at which they were written.
+    objects: Vec<(String, Timestamp)>,
+}
+
+impl Traces {
+    pub fn new(key: &RecordKey, prefix: &str, objects: Vec<(String, Timestamp)>) -> Self {
+        let places = objects.iter().map(|(place, _)| place.as_str());
+        let history = history::from_object_keys(places, prefix).remove(key).unwrap_or_default();
+        Self { key: key.clone(), prefix: prefix.to_owned(), history, objects }
+    }
+
+    /// Whether the last deploy has failed.
+    pub fn has_failure(&self) -> bool {
+        let marker = history::failure_marker(&self.key, &self.prefix);
+        self.objects.iter().any(|(place, _)| *place == marker)
+    }
+
+    /// Whether a run has been here that the record of the root, or its absence, does not show. That run may also have changed nothing.
+    pub fn contradict(&self, root: Option<&Record>) -> bool {
+        match root {
+            None => !self.objects.is_empty(),
+            Some(record) => self.later_entry(record).is_some(),
+        }
+    }
+
+    /// Whether [`examine`] needs the log of deploys.
+    pub fn need_log(&self, versions: &Versions) -> bool {
+        self.unknown_deploy(versions.current.as_ref().and_then(StoredVersion::record)).is_some()
+    }
+
+    /// Returns the last entry of the history, if its run has begun after the record was written.
+    fn later_entry(&self, record: &Record) -> Option<&EntryKey> {
+        let written_at = record.written_at()?;
+        self.history.entries.last().filter(|entry| entry.time() > written_at)
+    }
+
+    /// Returns the last entry if its run has written a revision that the record does not name. It may have died just then.
+    fn unknown_deploy(&self, root: Option<&Record>) -> Option<&EntryKey> {
+        let Self { key, prefix, .. } = self;
+        let last = match root {
+            Some(record) => self.later_entry(record)?,
+            None => self.history.entries.last()?,
+        };
+
+        let mut known: BTreeSet<String> =
+            self.history.entries.iter().map(|entry| key.revision(prefix, &entry.before)).collect();
+        known.extend(root.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
+
+        let folder = format!("{}revisions/", key.templates(prefix));
+        let is_unknown = |(place, written): &(String, Timestamp)| {
+            place.starts_with(&folder) && !known.contains(place) && written.as_secs() >= last.time().as_secs()
+        };
+        self.objects.iter().any(is_unknown).then_some(last)
+    }
+
+    /// Whether the history alone proves that cdkd has written a later record.
+    fn prove_later_record(&self, root: Option<&Record>, log: Option<&Log>) -> bool {
+        let is_complete = |entry: &EntryKey| {
+            log.is_some_and(|log| log.run_of(entry).is_some_and(|run| log.is_marked_complete(run)))
+        };
+        if self.unknown_deploy(root).is_some_and(is_complete) {
+            return true;
+        }
+
+        let Some(record) = root else { return self.has_failure() };
+        let own = record.deploy().and_then(|deploy| deploy.revision);
+        self.later_entry(record).is_some_and(
+            |entry| matches!(&entry.before, Before::Revision(found) if Some(found) != own.as_ref()),
+        )
+    }
+}
+
+/// Whether somebody else may have put a record where it is. `stored_at` is the time of S3, and `has_nonce` says whether the object
+/// has the metadata that cdkd writes.
+pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_nonce: bool) -> bool {
+    let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + WRITE_TIME);
+    !record.belongs_to(key) || (is_late || !has_nonce) && record.deploy().is_some()
+}
+
+/// What says that a stack should have a record.
+#[derive(Clone, Copy, Debug)]
+pub enum Evidence<'e> {
+    /// The stack is a root. The log is there if the traces [need it](Traces::need_log).
+    OfRoot { traces: &'e Traces, log: Option<&'e Log> },
+    /// The record of the parent names the stack.
+    OfParent { is_deployed_by_cdkd: bool },
+    /// Only the versions are known.
+    None,
+}
+
+/// Decides whether a record is lost.
+pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> Option<LostRecord> {
+    let last_written = versions.last_written(key);
+    let loss = match versions.current.as_ref().map(|version| &version.content) {
+        None => is_missing(&versions, last_written, evidence).then_some(Loss::Missing)?,
+        Some(Content::OfNewerTool) => return None,
+        Some(Content::Damaged) => Loss::Damaged,
+        Some(Content::Record(record)) if !record.belongs_to(key) => Loss::OfAnotherStack,
+        Some(Content::Record(record)) => {
+            is_older(record, &versions, last_written, evidence).then_some(Loss::Older)?
+        }
+    };
+
+    let current_time = versions.current.as_ref().and_then(StoredVersion::record).map(Record::written_at);
+    let is_of_use = |record: &&Record| loss != Loss::Older || Some(record.written_at()) > current_time;
+    let last_written = last_written.filter(is_of_use).cloned();
+    Some(LostRecord { key: key.clone(), loss, current: versions.current, last_written })
+}
+
+fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evidence<'_>) -> bool {
+    let is_of_tool = |version: &StoredVersion| version.content == Content::OfNewerTool;
+    if versions.has_tool_unlocked || versions.earlier.first().is_some_and(is_of_tool) {
+        return false;
+    }
+
+    // cdkd deletes only a record that is empty, or whose stack has never been deployed or has given its resources to others.
+    match (evidence, last_written) {
+        (Evidence::None, _) => false,
+        (Evidence::OfParent { is_deployed_by_cdkd }, last) => {
+            is_deployed_by_cdkd && !last.is_some_and(Record::is_empty)
+        }
+        (Evidence::OfRoot { traces, log }, None) => traces.prove_later_record(None, log),
+        (Evidence::OfRoot { traces, .. }, Some(last)) => {
+            let is_meant_to_stay = last
+                .deploy()
+                .is_some_and(|deploy| traces.has_failure() || deploy.deployed && !deploy.is_dissolving);
+            traces.contradict(None) && !last.is_empty() && is_meant_to_stay
+        }
+    }
+}
+
+fn is_older(record: &Record, versions: &Versions, last: Option<&Record>, evidence: Evidence<'_>) -> bool {
+    let Some(written_at) = record.written_at() else { return false };
+
+    if let Some(last) = last
+        && let Some(last_at) = last.written_at().filter(|last_at| *last_at > written_at)
+    {
+        // Another writer may have a slow clock. But then its record has a timestamp of its own, and no valid checksum.
+        let mut earlier = versions.earlier.iter().filter_map(StoredVersion::record);
+        let was_replaced =
+            versions.is_repeated || earlier.any(|earlier| earlier.written_at() == Some(written_at));
+        let is_behind = was_replaced || record.is_intact() && last_at > written_at + CLOCK_SKEW;
+        return is_behind && !last.says_the_same(record);
+    }
+
+    // The later versions may have been deleted, or a copy of the bucket may lack them.
+    match evidence {
+        Evidence::OfRoot { traces, log } => {
+            record.is_intact() && traces.prove_later_record(Some(record), log)
+        }
+        Evidence::OfParent { .. } | Evidence::None => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::digest::Digest;
+    use crate::revision::history::RunKind;
+    use crate::revision::log::completion_marker;
+
+    const HOUR: i64 = 3_600_000;
+
+    fn key() -> RecordKey {
+        RecordKey::parse("Prod", "eu-west-1").unwrap()
+    }
+
+    fn digest(hour: i64) -> Digest {
+        Digest::of(&hour.to_be_bytes())
+    }
+
+    /// Returns the record that cdkd has written at the end of the deploy of that hour.
+    fn written(hour: i64) -> Value {
+        let table = json!({ "physicalId": format!("table-{hour}"), "resourceType": "AWS::DynamoDB::Table" });
+        sealed(json!({
+            "version": 9, "stackName": "Prod", "region": "eu-west-1", "resources": { "Table": table }, "outputs": {},
+            "deploy": { "stackId": "id", "deployed": true, "revision": digest(hour) }, "lastModified": hour * HOUR + 9000,
+        }))
+    }
+
+    fn sealed(mut document: Value) -> Value {
+        let record = Record::parse(document.to_string().as_bytes(), &key()).unwrap();
+        document["checksum"] = json!(record.expected_checksum());
+        document
+    }
+
+    fn edited(mut document: Value, field: &str, value: Value) -> Value {
+        document[field] = value;
+        document
+    }
+
+    /// Returns the traces of the deploys of the first hours, and their log.
+    fn deployed(hours: i64) -> (Traces, Log) {
+        let mut objects = Vec::new();
+        let mut markers = Vec::new();
+        for hour in 1..=hours {
+            let before = if hour == 1 { Before::New } else { Before::Revision(digest(hour - 1)) };
+            let entry =
+                EntryKey { at: hour * HOUR, occasion: RunKind::Deploy, before, run: format!("run-{hour}") };
+            let ended = Timestamp::from_millis(hour * HOUR + 9000);
+            objects.push((entry.place(&key(), "p"), entry.time()));
+            objects.push((key().revision("p", &digest(hour)), ended));
+            markers.push(completion_marker("p", &entry.run, ended));
+        }
+
+        let places = objects.iter().map(|(place, _)| place).chain(&markers).map(String::as_str);
+        let log = Log::from_object_keys(places, "p");
+        (Traces::new(&key(), "p", objects), log)
+    }
+
+    /// The versions are given with the oldest first. `null` stands for a delete marker at the end.
+    fn versions(all: &[Value]) -> Versions {
+        let version = |document: &Value| {
+            let body = document.to_string();
+            StoredVersion::parse(&key(), Digest::of(body.as_bytes()).to_string(), body.as_bytes())
+        };
+        let (last, earlier) = all.split_last().unwrap();
+        Versions {
+            current: (!last.is_null()).then(|| version(last)),
+            earlier: earlier.iter().rev().map(version).collect(),
+            is_repeated: earlier.contains(last),
+            has_tool_unlocked: false,
+        }
+    }
+
+    /// Returns the loss, and the hour of the version that would be restored.
+    fn verdict(versions: Versions, (traces, log): &(Traces, Log)) -> Option<(Loss, Option<i64>)> {
+        let log = traces.need_log(&versions).then_some(log);
+        let lost = examine(&key(), versions, Evidence::OfRoot { traces, log })?;
+        Some((lost.loss, lost.last_written.map(|record| record.written_at().unwrap().as_millis() / HOUR)))
+    }
+
+    #[test]
+    fn a_record_that_is_not_the_last_one_is_lost_and_the_last_one_is_found() {
+        let [first, second, third] = [1, 2, 3].map(written);
+        let of_dev = edited(written(9), "stackName", json!("Dev"));
+        let of_other_region = edited(written(9), "region", json!("us-east-1"));
+        let old_and_edited = edited(written(1), "outputs", json!({ "A": "a" }));
+
+        for (later, expected) in [
+            (vec![Value::Null], Loss::Missing),
+            (vec![json!("cut off")], Loss::Damaged),
+            (vec![of_dev.clone()], Loss::OfAnotherStack),
+            (vec![of_other_region], Loss::OfAnotherStack),
+            (vec![second.clone()], Loss::Older),
+            (vec![old_and_edited], Loss::Older),
+            (vec![first.clone(), second.clone()], Loss::Older),
+            (vec![first.clone(), of_dev, Value::Null], Loss::Missing),
+        ] {
+            let all = [vec![first.clone(), second.clone(), third.clone()], later].concat();
+            assert_eq!(verdict(versions(&all), &deployed(3)), Some((expected, Some(3))), "{all:?}");
+        }
+    }
+
+    #[test]
+    fn what_people_and_the_command_line_tool_write_is_not_lost() {
+        let by_person = edited(written(2), "outputs", json!({ "A": "a" }));
+        let with_slow_clock = edited(by_person.clone(), "lastModified", json!(HOUR + 5));
+        let by_newer_tool = edited(written(3), "version", json!(12));
+
+        for later in [
+            vec![],
+            vec![by_person],
+            vec![with_slow_clock],
+            vec![by_newer_tool.clone()],
+            vec![by_newer_tool, Value::Null],
+            vec![written(1), written(2)],
+        ] {
+            let all = [vec![written(1), written(2)], later].concat();
+            assert_eq!(verdict(versions(&all), &deployed(2)), None, "{all:?}");
+        }
+
+        let removed_by_tool = Versions { has_tool_unlocked: true, ..versions(&[written(1), Value::Null]) };
+        assert_eq!(verdict(removed_by_tool, &deployed(1)), None);
+    }
+
+    #[test]
+    fn what_cdkd_has_removed_is_not_lost() {
+        let destroyed = (Traces::new(&key(), "p", Vec::new()), Log::default());
+        assert_eq!(verdict(versions(&[written(1), Value::Null]), &destroyed), None);
+
+        let pruned = edited(written(2), "resources", json!({}));
+        let dissolved =
+            edited(written(2), "deploy", json!({ "stackId": "id", "deployed": true, "dissolving": true }));
+        let never_deployed = edited(written(2), "deploy", json!({ "stackId": "id" }));
+        for last in [pruned, dissolved, never_deployed] {
+            assert_eq!(verdict(versions(&[written(1), last, Value::Null]), &deployed(2)), None);
+        }
+    }
+
+    #[test]
+    fn without_the_later_versions_the_history_tells() {
+        assert_eq!(verdict(versions(&[Value::Null]), &deployed(1)), Some((Loss::Missing, None)));
+        assert_eq!(verdict(versions(&[written(1)]), &deployed(2)), Some((Loss::Older, None)));
+        assert_eq!(verdict(versions(&[written(1), written(2)]), &deployed(4)), Some((Loss::Older, None)));
+
+        // The run has died between the writes of its revision and of the record.
+        for (all, hours) in [(vec![Value::Null], 1), (vec![written(1)], 2)] {
+            assert_eq!(verdict(versions(&all), &(deployed(hours).0, Log::default())), None);
+        }
+    }
+
+    #[test]
+    fn only_a_record_that_was_stored_late_or_by_others_is_doubtful() {
+        let record = Record::parse(written(1).to_string().as_bytes(), &key()).unwrap();
+        let at = record.written_at().unwrap();
+
+        assert!(!is_doubtful(&key(), &record, at, true));
+        assert!(is_doubtful(&key(), &record, at, false));
+        assert!(is_doubtful(&key(), &record, at + Duration::from_secs(2), true));
+        assert!(is_doubtful(&RecordKey::parse("Dev", "eu-west-1").unwrap(), &record, at, true));
+
+        assert!(!deployed(1).0.contradict(Some(&record)));
+        assert!(deployed(2).0.contradict(Some(&record)) && deployed(1).0.contradict(None));
+    }
+}

@@ -1,0 +1,185 @@
+//! Decides what the action `restore` writes in the place of a [lost record](super::lost).
+
+use serde::{Deserialize, Serialize};
+
+use super::lost::{Loss, LostRecord};
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::state::{Record, ResourceState};
+use crate::timestamp::Timestamp;
+
+/// What is wrong with a record, as functions report it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossReport {
+    #[serde(flatten)]
+    pub key: RecordKey,
+    pub problem: Loss,
+}
+
+impl From<&LostRecord> for LossReport {
+    fn from(lost: &LostRecord) -> Self {
+        Self { key: lost.key.clone(), problem: lost.loss }
+    }
+}
+
+impl LossReport {
+    /// Returns the problem with its remedy.
+    pub fn text(&self) -> String {
+        format!("{}: {}", self.problem.describe(&self.key), self.problem.hint(&self.key))
+    }
+}
+
+/// What a restore does to one record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreReport {
+    #[serde(flatten)]
+    pub loss: LossReport,
+    /// When cdkd has written the version that comes back.
+    pub written_at: Option<Timestamp>,
+    /// The resources that come back on record.
+    pub restored: Vec<ResourceAddress>,
+    /// The resources that are no longer on record afterwards. They stay in AWS.
+    pub forgotten: Vec<ResourceAddress>,
+}
+
+/// The record that takes the place of a lost one.
+#[derive(Clone, Debug)]
+pub struct Restoration {
+    pub record: Record,
+    /// Whether the record is deleted again. It is then empty, and only tells later runs that its absence is meant.
+    pub is_deleted: bool,
+    pub report: RestoreReport,
+}
+
+impl Restoration {
+    /// Brings back the version that cdkd has written last.
+    ///
+    /// # Errors
+    /// Returns `StateRecordLost` if the bucket no longer has it.
+    pub fn of_last_version(lost: &LostRecord) -> Result<Self> {
+        let Some(record) = lost.last_written.clone() else {
+            let message = format!("the state bucket no longer has the last record of {}", lost.key);
+            let accept = if lost.loss == Loss::Damaged { "delete the object, and add" } else { "add" };
+            return Err(Error::new(Code::StateRecordLost, message).hint(format!(
+                "put it back from a copy of the bucket; otherwise {accept} `--accept`, and take the resources with the tag \
+                 `cdkd:stack` in again with `cdkdctl import`"
+            )));
+        };
+
+        let report = RestoreReport {
+            loss: lost.into(),
+            written_at: record.written_at(),
+            restored: only_in(Some(&record), lost.current_record()),
+            forgotten: only_in(lost.current_record(), Some(&record)),
+        };
+        Ok(Self { record, is_deleted: false, report })
+    }
+
+    /// Declares that the present record, or its absence, is meant. It gives up the resources that other stacks have, because its
+    /// next deploy could delete them.
+    ///
+    /// # Errors
+    /// Returns `InvalidState` if the record is damaged.
+    pub fn of_present(lost: &LostRecord, is_in_other_stack: impl Fn(&ResourceState) -> bool) -> Result<Self> {
+        if lost.loss == Loss::Damaged {
+            return Err(lost.to_error());
+        }
+
+        let mut record = lost.current_record().cloned().unwrap_or_else(|| Record::new(&lost.key));
+        let of_others: Vec<ResourceAddress> = record
+            .resource_states()
+            .filter(|(_, state)| is_in_other_stack(state))
+            .map(|(address, _)| address.clone())
+            .collect();
+        for address in &of_others {
+            record.remove_resource(address);
+        }
+        for pending in record.pending_deletes().iter().filter(|pending| is_in_other_stack(&pending.state)) {
+            record.remove_pending_delete(pending);
+        }
+
+        // A copy of the record of a living stack has nothing of its own, not even its exports.
+        let is_copy = lost.loss == Loss::OfAnotherStack && !of_others.is_empty();
+        if is_copy {
+            record = Record::new(&lost.key);
+        }
+        record.assign_to(&lost.key);
+
+        let mut forgotten = only_in(lost.last_written.as_ref(), Some(&record));
+        forgotten.extend(of_others);
+        forgotten.sort();
+        forgotten.dedup();
+
+        let report = RestoreReport { loss: lost.into(), written_at: None, restored: Vec::new(), forgotten };
+        Ok(Self { record, is_deleted: is_copy || lost.loss == Loss::Missing, report })
+    }
+}
+
+/// Returns the resources that one record has and the other lacks.
+fn only_in(one: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
+    let mut found = Vec::new();
+    for (address, state) in one.into_iter().flat_map(Record::resource_states) {
+        if !other.and_then(|other| other.view(address)).is_some_and(|other| other.has_same_id(state)) {
+            found.push(address.clone());
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::revision::lost::StoredVersion;
+
+    fn key(stack: &str) -> RecordKey {
+        RecordKey::parse(stack, "eu-west-1").unwrap()
+    }
+
+    fn record(stack: &str, tables: &[&str]) -> Record {
+        let mut record = Record::new(&key(stack));
+        for table in tables {
+            record.put_resource(&(*table).into(), ResourceState::new("AWS::DynamoDB::Table", table));
+        }
+        record
+    }
+
+    fn lost(loss: Loss, current: Option<Record>, last_written: Option<Record>) -> LostRecord {
+        let current =
+            current.map(|record| StoredVersion::parse(&key("Dev"), "etag".into(), &record.to_bytes()));
+        LostRecord { key: key("Dev"), loss, current, last_written }
+    }
+
+    #[test]
+    fn a_restore_says_what_comes_back_and_what_leaves() {
+        let older =
+            lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
+
+        let report = Restoration::of_last_version(&older).unwrap().report;
+        assert_eq!(report.restored, ["New"]);
+        assert_eq!(report.forgotten, ["Moved"]);
+        assert!(Restoration::of_last_version(&lost(Loss::Missing, None, None)).is_err());
+    }
+
+    #[test]
+    fn an_accepted_record_gives_up_what_other_stacks_have() {
+        let is_in_other_stack = |state: &ResourceState| state.id().as_str() == "Moved";
+
+        let older =
+            lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
+        let accepted = Restoration::of_present(&older, is_in_other_stack).unwrap();
+        assert_eq!(accepted.record.addresses().collect::<Vec<_>>(), ["Kept"]);
+        assert_eq!(accepted.report.forgotten, ["Moved", "New"]);
+
+        let copied = lost(Loss::OfAnotherStack, Some(record("Prod", &["Kept", "Moved"])), None);
+        let accepted = Restoration::of_present(&copied, is_in_other_stack).unwrap();
+        assert!(accepted.is_deleted && accepted.record.is_empty());
+
+        let renamed = lost(Loss::OfAnotherStack, Some(record("Old", &["Kept"])), None);
+        let accepted = Restoration::of_present(&renamed, is_in_other_stack).unwrap();
+        assert!(
+            !accepted.is_deleted && accepted.record.belongs_to(&key("Dev")) && accepted.record.len() == 1
+        );
+    }
+}
