@@ -2,6 +2,8 @@
 
 use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
+use cdkd_core::revision::restore::LossReport;
+use cdkd_http::Failure;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -79,6 +81,49 @@ impl Client {
             return Ok(String::from_utf8_lossy(&document).into_owned());
         }
         Ok(response["graph"].as_str().map_or_else(|| format!("{response:#}"), str::to_owned))
+    }
+
+    /// Returns the state records that are missing, damaged, of another stack, or older than what cdkd has written last.
+    ///
+    /// # Errors
+    /// Fails if the state bucket cannot be read, or if the installation is too old to tell.
+    pub async fn lost_records(&self) -> Result<Vec<LossReport>> {
+        let response = self.invoke("cdkd-strong-ref-scan", &json!({ "action": "lost" })).await?;
+        Vec::deserialize(&response["lost"])
+            .map_err(|_| Error::of_failure(Failure::unreadable(), "look for lost state records"))
+    }
+
+    /// Returns why nothing reads the queue from which the indexes are rebuilt, if that is so.
+    ///
+    /// # Errors
+    /// Fails if Lambda refuses to tell.
+    pub async fn why_index_queue_is_unread(&self) -> Result<Option<String>> {
+        const FUNCTION: &str = "cdkd-rebuild-index";
+
+        let get = async |path: String| {
+            let response = cdkd_http::lambda::get(&self.config, &self.region, path).await;
+            response.map_err(|failure| Error::of_failure(failure, &format!("describe `{FUNCTION}`")))
+        };
+        let listed = get(format!("/2015-03-31/event-source-mappings/?FunctionName={FUNCTION}")).await?;
+        let mappings = listed["EventSourceMappings"].as_array().map(Vec::as_slice).unwrap_or_default();
+
+        let is_off =
+            |mapping: &Value| mapping["State"].as_str().is_some_and(|state| state.starts_with("Disabl"));
+        if mappings.iter().all(is_off) {
+            return Ok(Some(match mappings.first().and_then(|mapping| mapping["UUID"].as_str()) {
+                Some(id) => format!(
+                    "its event source mapping is disabled; `aws lambda update-event-source-mapping --uuid {id} --enabled` enables it"
+                ),
+                None => format!(
+                    "its event source mapping is deleted; create one for `{FUNCTION}` as `RebuildIndexSource` in the template has it"
+                ),
+            }));
+        }
+
+        let concurrency = get(format!("/2019-09-30/functions/{FUNCTION}/concurrency")).await?;
+        Ok((concurrency["ReservedConcurrentExecutions"] == 0).then(|| {
+            format!("`{FUNCTION}` is throttled; `aws lambda delete-function-concurrency --function-name {FUNCTION}` ends that")
+        }))
     }
 
     /// Returns the alarms of the installation that are in the state `ALARM`, with their descriptions.

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_core::assembly::input::Claims;
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::history::{Before, EntryKey};
+use cdkd_core::revision::history::{Before, EntryKey, RunKind};
 use cdkd_core::revision::log::{self, Log, LoggedRun};
 use cdkd_core::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use cdkd_core::run::documents::history::{Entry, StoredEntry};
@@ -11,6 +12,7 @@ use cdkd_core::run::rollback::attempts::LogReader;
 use cdkd_core::run::rollback::commits::CommitSearch;
 use cdkd_core::run::rollback::live::{PartialDeploy, live_commit, partial_deploys};
 use cdkd_core::run::rollback::target::{Deployer, LastDeploy, NamedStacks};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -37,6 +39,18 @@ pub enum EntryStatus {
     Earlier,
     /// The run has failed before the stack got it, has been rolled back, or is still at work.
     Unpublished,
+}
+
+/// A run that the log has for a stack which is no longer deployed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FormerDeploy {
+    pub stack: RecordKey,
+    pub run: String,
+    pub at: Timestamp,
+    pub kind: RunKind,
+    pub app: Option<String>,
+    pub claims: Claims,
 }
 
 /// What the histories say about the deployed stacks.
@@ -81,7 +95,7 @@ impl Client {
     pub async fn before_last_deploy(&self, stacks: NamedStacks) -> Result<String> {
         let storage = &self.state_storage().await?;
         let log = self.log(storage).await?;
-        let search = LastDeploy { deployer: Deployer::Anybody, stacks };
+        let search = LastDeploy { deployer: Deployer::AppOfStacks, stacks };
         let attempts = Box::pin(search.find(&log, &StoredLog { client: self, storage })).await?;
         Ok(attempts.first().point(true).name())
     }
@@ -164,6 +178,46 @@ impl Client {
         let place = key.place(stack, &storage.prefix);
         let Some(body) = self.listed_object(storage, &place).await? else { return Ok(None) };
         Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{place}`"), "delete it"))?))
+    }
+
+    /// Returns the newest runs that were to change those of the `wanted` stacks which have no history, the last one first. A destroy
+    /// or a release removes the history of a stack, and leaves the log.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn former_deploys(
+        &self,
+        wanted: impl Fn(&RecordKey) -> bool,
+        most: usize,
+    ) -> Result<Vec<FormerDeploy>> {
+        let storage = &self.state_storage().await?;
+        let log = self.log(storage).await?;
+        let mut summaries = stream::iter(&log.runs)
+            .map(|run| async move { (run, self.summary(storage, run).await) })
+            .buffered(READS);
+
+        let mut found = Vec::new();
+        while found.len() < most
+            && let Some((run, summary)) = summaries.next().await
+        {
+            let summary = match summary {
+                Err(error) if error.is(Code::PlanOutdated) => continue,
+                summary => summary?,
+            };
+            let changed = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
+            found.extend(changed.filter(|key| wanted(key) && !log.histories.contains_key(key)).map(
+                |stack| FormerDeploy {
+                    stack,
+                    run: run.name.clone(),
+                    at: run.at,
+                    kind: run.kind,
+                    app: summary.app.clone(),
+                    claims: summary.claims.clone(),
+                },
+            ));
+        }
+        found.truncate(most);
+        Ok(found)
     }
 
     /// Returns the newest entries of the stacks that are `wanted`, the last one first.

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::Client;
 use crate::error::{Error, Result};
-use crate::package::{DESCRIPTION, Package, unusable};
+use crate::package::{DESCRIPTION, Package, defaults, unusable};
 
 /// The name of the CloudFormation stack that contains cdkd.
 const STACK: &str = "cdkd";
@@ -128,6 +128,23 @@ impl Client {
                 failure => Err(Error::of_failure(failure, "describe the CloudFormation stack `cdkd`")),
             },
         }
+    }
+
+    /// Returns the parameters that somebody has chosen for an installation: those that neither have their default nor follow from
+    /// the package. If the template cannot be read, it returns all that have a value.
+    pub async fn chosen_parameters(&self, installation: &Installation) -> BTreeMap<String, String> {
+        const OF_PACKAGE: [&str; 4] = ["ArtifactBucket", "ArtifactPrefix", "Architecture", BUCKET_DEFAULTS];
+
+        let template = self.cloudformation().get_template().stack_name(STACK).send().await;
+        let template = template.ok().and_then(|found| found.template_body).unwrap_or_default();
+        let defaults = defaults(&template);
+
+        let mut chosen = installation.parameters.clone();
+        chosen.retain(|name, value| {
+            let default = defaults.get(name.as_str()).copied().unwrap_or_default();
+            value != default && !OF_PACKAGE.contains(&name.as_str())
+        });
+        chosen
     }
 
     fn cloudformation(&self) -> aws_sdk_cloudformation::Client {

@@ -14,6 +14,7 @@
 //! # }
 //! ```
 
+mod cancel;
 mod compatibility;
 mod connection;
 mod error;
@@ -47,11 +48,11 @@ pub use error::{Error, Result};
 pub use expired::ExpiredStack;
 pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
-pub use history::{EntryStatus, HistoryItem, LiveDeploys};
+pub use history::{EntryStatus, FormerDeploy, HistoryItem, LiveDeploys};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use profile::{config, config_of_profile, sign_in_may_prompt};
-pub use release::InCloudFormation;
+pub use release::{InCloudFormation, Twin};
 pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, Endings, StackState};

@@ -1,6 +1,6 @@
 //! The folder with the functions, the state machines and the template of an installation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -94,6 +94,22 @@ fn parameters(template: &str) -> BTreeSet<String> {
     let section = section.take_while(|line| !line.starts_with(char::is_alphabetic));
     let names = section.filter_map(|line| line.strip_prefix("  ")?.strip_suffix(':'));
     names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect()
+}
+
+/// Returns the defaults of the parameters of cdkd's own template.
+pub(crate) fn defaults(template: &str) -> BTreeMap<&str, &str> {
+    let section = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
+    let mut defaults = BTreeMap::new();
+    let mut parameter = "";
+
+    for line in section.take_while(|line| !line.starts_with(char::is_alphabetic)) {
+        if let Some(value) = line.strip_prefix("    Default: ") {
+            defaults.insert(parameter, value.trim_matches('"'));
+        } else if let Some(name) = line.strip_prefix("  ").and_then(|rest| rest.strip_suffix(':')) {
+            parameter = name;
+        }
+    }
+    defaults
 }
 
 pub(crate) fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {

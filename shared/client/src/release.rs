@@ -13,6 +13,7 @@ mod finish;
 mod import;
 mod inline_policies;
 mod stack;
+mod twin;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +34,7 @@ use serde_json::{Map, Value};
 pub use self::adoption::InCloudFormation;
 use self::change_sets::{Settings, change_set_name, refuse_replacements};
 use self::stack::{is_complete, status};
+pub use self::twin::Twin;
 use crate::Client;
 use crate::error::{Error, Result};
 

@@ -224,7 +224,7 @@ impl Client {
             .is_ok_and(|definition| definition.contains(cdkd_core::assembly::parts::LIST))
     }
 
-    async fn definition(&self, machine: &str) -> Result<String> {
+    pub(crate) async fn definition(&self, machine: &str) -> Result<String> {
         let described =
             self.states.describe_state_machine().state_machine_arn(self.machine_called(machine)).send().await;
         let described =

@@ -8,9 +8,11 @@ use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::revision::lost::WITHOUT_STATE_BUCKET;
 use cdkd_core::revision::{Revision, RevisionSource, history};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
+use cdkd_http::Failure;
 use futures::{StreamExt as _, stream};
 
 use crate::Client;
@@ -75,6 +77,20 @@ impl Client {
         let records = self.times(&storage, &format!("{}/", storage.prefix)).await?;
         let templates = self.times(&storage, &format!("cdkd-templates/{}/", storage.prefix)).await?;
         Ok(stacks_from_object_keys(&storage.prefix, &records, &templates))
+    }
+
+    /// Returns the deployed stacks of which another bucket or prefix has no record. A bucket that cannot be read has none.
+    ///
+    /// # Errors
+    /// Fails as [`Client::stacks`].
+    pub async fn stacks_missing_at(&self, bucket: &str, prefix: &str) -> Result<Vec<RecordKey>> {
+        let mut there = BTreeMap::new();
+        if let Ok(storage) = self.storage_at(bucket.to_owned(), prefix.to_owned()).await {
+            there = self.times(&storage, &format!("{prefix}/")).await.unwrap_or_default();
+        }
+
+        let keys = self.stacks().await?.into_iter().map(|stack| stack.key);
+        Ok(keys.filter(|key| !there.contains_key(&key.state(prefix))).collect())
     }
 
     /// Finds a deployed stack. `region` is needed if the name is deployed in several.
@@ -288,13 +304,13 @@ impl Client {
         let installation = self.installation().await?.ok_or_else(|| self.not_installed())?;
         let text = |from: &BTreeMap<String, String>, name: &str| from.get(name).cloned().unwrap_or_default();
         let bucket = text(&installation.outputs, "StateBucket");
+        self.storage_at(bucket, text(&installation.parameters, "StatePrefix")).await
+    }
+
+    async fn storage_at(&self, bucket: String, prefix: String) -> Result<StateStorage> {
         let region = self.region_of(&bucket).await?;
         let config = self.config.to_builder().region(aws_config::Region::new(region.to_string())).build();
-        Ok(StateStorage {
-            s3: aws_sdk_s3::Client::new(&config),
-            prefix: text(&installation.parameters, "StatePrefix"),
-            bucket,
-        })
+        Ok(StateStorage { s3: aws_sdk_s3::Client::new(&config), bucket, prefix })
     }
 
     /// Returns the region of a bucket. The state bucket may be in another region than the installation.
@@ -312,7 +328,14 @@ impl Client {
             (Some(region), _) => Ok(region),
             (None, Ok(_)) => Ok(self.region.clone()),
             (None, Err(error)) => {
-                Err(Error::of_sdk(&error, &format!("look for the state bucket `{bucket}`")))
+                let doing = format!("look for the state bucket `{bucket}`");
+                Err(match Failure::of(&error) {
+                    Failure { status: Some(404), code, .. } => {
+                        Error::new(&code, format!("the state bucket `{bucket}` does not exist"))
+                            .hint(WITHOUT_STATE_BUCKET)
+                    }
+                    _ => Error::of_sdk(&error, &doing),
+                })
             }
         }
     }

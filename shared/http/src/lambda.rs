@@ -1,4 +1,4 @@
-//! Invokes a function of Lambda, and waits for its response.
+//! Invokes a function of Lambda, or reads its settings.
 //!
 //! Source: AWS Lambda API Reference, `Invoke`.
 
@@ -42,4 +42,11 @@ pub async fn invoke(
             (response, _) => return response,
         }
     }
+}
+
+/// Reads a resource of the Lambda API. The path may have a query.
+pub async fn get(config: &SdkConfig, region: &Region, path: String) -> Result<Value, Failure> {
+    let endpoint = endpoint(config, "lambda", region);
+    let request = Request { method: "GET", endpoint, path, headers: Vec::new(), body: String::new() };
+    send(config, Some("lambda"), request, json_error).await?.json()
 }

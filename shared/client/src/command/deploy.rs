@@ -8,7 +8,9 @@ use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
+use cdkd_core::name::RecordKey;
 use cdkd_core::render::result::{AssetCounts, ResultView};
+use cdkd_core::run::rollback;
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
 use clap::Args;
 
@@ -146,7 +148,8 @@ impl Deploy {
         if let Some(error) = ended.error {
             // What became of each stack stands before the reason, which is the last thing that people see.
             terminal.note(show::summary(&ended.view, terminal).trim_end());
-            return Err(Box::pin(after_rollback(&request.client, error, terminal)).await);
+            let run = ended.result["run"]["name"].as_str().unwrap_or_default();
+            return Err(Box::pin(after_rollback(&request.client, run, error, terminal)).await);
         }
         terminal.print(&show::result(&ended, output.json, terminal));
         written.map(|()| Some((request.client, ended.view)))
@@ -188,7 +191,7 @@ impl Deploy {
 /// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
 ///
 /// Only an earlier installation rolls back in a run of its own. Otherwise the error says already how the rollback has ended.
-async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> Error {
+async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Terminal) -> Error {
     let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
         return error;
     };
@@ -199,9 +202,11 @@ async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> E
     terminal.note(&error.message);
     let Ok(ended) = follow(client, execution, terminal).await else { return error };
     terminal.note(show::summary(&ended.view, terminal).trim_end());
+    let stacks: Vec<RecordKey> = ended.view.stacks.iter().map(|stack| stack.summary.key()).collect();
+    let again = rollback::command(&stacks, run);
     let hint = ended.error.map_or_else(
         || RollbackReport::SUCCESS.to_owned(),
-        |why| format!("the rollback has failed, and `cdkdctl rollback` tries it again: {}", why.message),
+        |why| format!("the rollback has failed, and `{again}` tries it again: {}", why.message),
     );
     error.hint(hint)
 }

@@ -1,7 +1,6 @@
 //! Follows a run, and shows what it does.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal as _;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Machine, Result};
@@ -13,19 +12,21 @@ use cdkd_core::render::plan::{Remarks, report_in};
 use cdkd_core::render::result::{OutputView, PlanView, ResultView, view};
 use cdkd_core::run::documents::config::StackOfLevel;
 use cdkd_core::run::documents::constructs::Constructs;
-use cdkd_core::run::documents::progress::Progress;
+use cdkd_core::run::documents::progress::{Progress, RunningStep};
 use cdkd_core::run::queue::line::WaitNotice;
-use cdkd_core::run::steps::apply::{DoneStep, Work};
-use cdkd_core::run::steps::finish::StackResult;
+use cdkd_core::run::steps::apply::{Done, DoneStep, Work};
+use cdkd_core::run::steps::finish::{Ended as StackEnded, Outcome, StackResult};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::stack_plan::view::StackView;
+use cdkd_core::text::format_time;
 use cdkd_core::timestamp::Timestamp;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::estimate::Estimates;
 use crate::interrupt::Interrupts;
+use crate::leave::{Follower, on_signal};
 use crate::show;
 use crate::terminal::{Color, Terminal, span, table};
 
@@ -37,6 +38,8 @@ const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_sec
 const PROGRESS: Duration = Duration::from_millis(500);
 /// A run that shows no progress after this time may be waiting in line.
 const USUAL_START: Duration = Duration::from_secs(2);
+/// The time between two looks for stacks that have ended while others go on.
+const SURVEY: Duration = Duration::from_secs(5);
 /// From how many earlier runs the duration of this one is estimated.
 const EARLIER: i32 = 5;
 /// How many resources in progress are shown. The others are counted.
@@ -143,6 +146,21 @@ pub async fn follow_with(
     names: Constructs,
     terminal: &Terminal,
 ) -> Result<Ended> {
+    Box::pin(follow_as(Follower::Starter, client, execution, names, terminal)).await
+}
+
+/// Does the same as [`follow`] for a run that another command has started.
+pub async fn look_on(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
+    Box::pin(follow_as(Follower::Onlooker, client, execution, Constructs::default(), terminal)).await
+}
+
+async fn follow_as(
+    follower: Follower,
+    client: &Client,
+    execution: &str,
+    names: Constructs,
+    terminal: &Terminal,
+) -> Result<Ended> {
     let name = execution_name(execution);
     let folder = folder_of(execution);
     terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
@@ -166,12 +184,8 @@ pub async fn follow_with(
     };
     // The progress of many stacks takes long to read, and must not delay the end.
     let show = async {
+        let mut surveyed = began;
         loop {
-            if interrupts.take()
-                && let Err(error) = leave(client, execution, terminal).await
-            {
-                break error;
-            }
             if let Some(found) = earlier.take_if(|found| found.is_finished()) {
                 work.estimates = found.await.unwrap_or_default();
             }
@@ -186,13 +200,18 @@ pub async fn follow_with(
             for (stack, progress) in found {
                 work.update(&stack, progress, terminal);
             }
+            if surveyed.elapsed() > SURVEY {
+                work.show_ended_stacks(client, &folder, terminal).await;
+                surveyed = Instant::now();
+            }
             terminal.status(&work.status(began.elapsed(), terminal));
             tokio::time::sleep(pause().max(PROGRESS)).await;
         }
     };
     let outcome = tokio::select! {
         outcome = wait => outcome?,
-        error = show => return Err(error),
+        error = on_signal(client, execution, follower, &interrupts, terminal) => return Err(error),
+        never = show => return never,
     };
     drop(interrupts);
     terminal.clear();
@@ -242,24 +261,6 @@ async fn earlier_runs(client: Client) -> Estimates {
         results.extend(document.and_then(|text| serde_json::from_slice(&text).ok()));
     }
     Estimates::from_results(&results)
-}
-
-/// Asks whether a run is to be stopped, or only the waiting. Returns if neither.
-async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<()> {
-    let name = show::short(execution_name(execution));
-    let goes_on = || {
-        Error::of(Code::StillRunning, "the run continues").hint(format!(
-            "`cdkdctl logs {name}` shows it again; `aws stepfunctions stop-execution --execution-arn {execution}` stops it"
-        ))
-    };
-    if !std::io::stdin().is_terminal() {
-        return Err(goes_on());
-    }
-    match terminal.ask("Stop the run (s), leave it running (l), or keep watching (Enter)? ")?.as_str() {
-        "s" => client.stop(execution).await,
-        "l" => Err(goes_on()),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the document `run.json` of a run, once it has selected its stacks.
@@ -385,6 +386,8 @@ struct RunView {
     announced: BTreeSet<(String, String, Timestamp)>,
     /// The resources that the run has replaced, as stack and logical id.
     replaced: BTreeSet<(String, String)>,
+    /// The stacks whose end was seen.
+    ended_stacks: BTreeSet<String>,
 }
 
 impl RunView {
@@ -398,6 +401,55 @@ impl RunView {
         if self.waits_for.as_ref() != Some(&notice) {
             self.notes.push(format!("waiting in line: {}", notice.reason));
             self.waits_for = Some(notice);
+        }
+    }
+
+    /// Prints the steps of stacks that were too quick to report progress, and says which stacks are live while others go on.
+    async fn show_ended_stacks(&mut self, client: &Client, folder: &str, terminal: &Terminal) {
+        let stacks = self.stacks.clone().filter(|stacks| stacks.len() > 1).unwrap_or_default();
+
+        for stack in stacks {
+            if self.ended_stacks.contains(&stack) {
+                continue;
+            }
+            let read =
+                async |name: &str| client.document(&format!("{folder}/{stack}/{name}")).await.ok().flatten();
+
+            if let Some(ended) = read(StackEnded::NAME).await.and_then(|text| StackEnded::decode(&text).ok())
+            {
+                self.print_steps(
+                    client,
+                    folder,
+                    &stack,
+                    [&ended.report.steps, &ended.report.failed],
+                    terminal,
+                )
+                .await;
+                if ended.summary.outcome == Outcome::Deployed {
+                    terminal.row(&format!(
+                        "{}  {}",
+                        name_of(&stack),
+                        terminal.paint(Color::Green, "is live")
+                    ));
+                }
+                self.ended_stacks.insert(stack);
+            } else if let Some(done) = read(&Done::name(0)).await.and_then(|text| Done::decode(&text).ok()) {
+                self.print_steps(client, folder, &stack, [&done.steps, &done.failed], terminal).await;
+            }
+        }
+    }
+
+    async fn print_steps(
+        &mut self,
+        client: &Client,
+        folder: &str,
+        stack: &str,
+        [done, failed]: [&[DoneStep]; 2],
+        terminal: &Terminal,
+    ) {
+        self.name_deleted(client, folder, stack, &deleted_ids(done, failed)).await;
+        for (_, line) in self.ended(stack, done, failed, terminal) {
+            terminal.row(&line);
         }
     }
 
@@ -445,7 +497,8 @@ impl RunView {
                 let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation));
                 let name = name_of(stack);
                 let resource = self.constructs.name(stack, &step.address);
-                lines.push(format!("{name}  working on {resource}{of_type}, which takes about {takes}"));
+                let outlook = awaited(step).unwrap_or_else(|| format!("takes about {takes}"));
+                lines.push(format!("{name}  working on {resource}{of_type}, which {outlook}"));
             }
         }
         lines
@@ -515,7 +568,10 @@ impl RunView {
                 };
                 let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
                 let name = self.constructs.name(stack, &step.address);
-                let resource = format!("{name}  {}", type_name.unwrap_or_default());
+                let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
+                if let Some(awaited) = awaited(step).filter(|_| took > about.max(SURVEY)) {
+                    resource = format!("{resource}  {awaited}");
+                }
                 vec![String::new(), doing.to_owned(), time, resource]
             })
             .collect();
@@ -537,6 +593,15 @@ impl RunView {
         };
         table(&rows) + &others + &terminal.paint(Color::Gray, &last)
     }
+}
+
+/// Says what a step waits for, if no estimate can tell when it ends.
+fn awaited(step: &RunningStep) -> Option<String> {
+    if let Some(deadline) = step.deadline {
+        return Some(format!("waits for its handler until {}", format_time(deadline)));
+    }
+    matches!(step.operation, None | Some(Work::Recover))
+        .then(|| "waits until AWS has ended an earlier call".to_owned())
 }
 
 pub fn now() -> Timestamp {

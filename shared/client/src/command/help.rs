@@ -8,14 +8,14 @@ use clap::{Arg, ArgAction, Command};
 type Names = &'static str;
 
 const COMMANDS: [(&str, Names); 5] = [
-    ("Deploy", "deploy plan watch rollback destroy list synth local publish-assets"),
+    ("Deploy", "deploy plan watch cancel rollback destroy list synth local publish-assets"),
     ("Inspect", "status outputs logs history runs resources uses graph timeline drift explain"),
     ("Migrate", "adopt import release"),
     ("Maintain", "scrub gc unlock state"),
     ("Set up", "install bootstrap doctor verify uninstall completions"),
 ];
 const EVERYDAY_COMMANDS: Names =
-    "deploy plan watch rollback destroy list status outputs logs history drift adopt install doctor";
+    "deploy plan watch cancel rollback destroy list status outputs logs history drift adopt install doctor";
 
 /// The groups of the commands that have many options. The other options of a command come first, under "Options".
 const OPTIONS: [(&str, Names); 7] = [

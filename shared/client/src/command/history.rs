@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{DeployedResource, EntryStatus, Error, HistoryItem, Result};
+use cdkd_client::{DeployedResource, EntryStatus, Error, FormerDeploy, HistoryItem, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::name::RecordKey;
@@ -19,6 +19,8 @@ use crate::{Output, print, show};
 /// How many changes of an entry are named, and how many characters of a commit are shown.
 const NAMED: usize = 3;
 const COMMIT: usize = 8;
+
+const COLUMNS: [&str; 7] = ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "action"];
 
 #[derive(Args)]
 pub struct History {
@@ -51,6 +53,13 @@ impl History {
         };
         let items = client.history(is_wanted, self.number).await?;
         if items.is_empty() && !self.stacks.is_empty() && self.number > 0 {
+            let former = client.former_deploys(is_wanted, self.number).await?;
+            if !former.is_empty() {
+                terminal.note("The stack is not deployed, so only the log of deploys knows it.");
+                terminal.print(&describe_former(&former, output.json));
+                return Ok(());
+            }
+
             let message = format!("no stack `{}` has a history", self.stacks.join("` or `"));
             return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
         }
@@ -59,28 +68,42 @@ impl History {
         } else if items.is_empty() {
             terminal.note("no stack has a history yet");
         } else {
-            let head = [
-                "time",
-                "run",
-                "stack",
-                "region",
-                "by (claimed)",
-                "commit (claimed)",
-                "action",
-                "planned changes",
-            ];
+            let head = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
             // An entry has only logical ids. The resources that are still deployed have their construct paths.
             let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
             let found: Vec<_> =
                 stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
             let deployed: Vec<DeployedResource> = found.into_iter().flatten().flatten().collect();
             let rows = items.iter().map(|item| row(item, &deployed, output.verbose));
-            terminal.print(&table(
-                &[head.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>(),
-            ));
+            terminal.print(&table(&[head].into_iter().chain(rows).collect::<Vec<_>>()));
         }
         Ok(())
     }
+}
+
+fn describe_former(deploys: &[FormerDeploy], is_json: bool) -> String {
+    if is_json {
+        let as_json = |FormerDeploy { stack, run, at, kind, app, claims, .. }: &FormerDeploy| {
+            json!({
+                "stack": stack.stack, "region": stack.region, "time": at.as_secs(), "run": run, "action": kind,
+                "state": "removed", "app": app, "claims": claims, "changes": [], "moves": [],
+            })
+        };
+        return format!("{:#}", deploys.iter().map(as_json).collect::<Value>());
+    }
+
+    let rows = deploys.iter().map(|FormerDeploy { stack, run, at, kind, claims, .. }| {
+        vec![
+            date(*at),
+            show::short(run).to_owned(),
+            stack.stack.to_string(),
+            stack.region.to_string(),
+            one_line(&claims.started_by).into(),
+            one_line(&claims.commit).chars().take(COMMIT).collect(),
+            kind.to_string(),
+        ]
+    });
+    table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>())
 }
 
 fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {

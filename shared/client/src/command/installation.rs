@@ -1,21 +1,18 @@
-//! `install`, `bootstrap`, `uninstall` and `doctor`.
+//! `install` and `uninstall`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use cdkd_client::{Client, Error, ExpiredStack, InstallOptions, Installation, Machine, Package, Result};
+use cdkd_client::{Client, Error, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
-use cdkd_core::assets::info::{RegionInfo, StorageInfo};
+use cdkd_core::assets::info::StorageInfo;
 use cdkd_core::name::Account;
-use cdkd_core::text::several;
-use cdkd_core::timestamp::Timestamp;
+use cdkd_core::references::abridged;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::account::connect;
 use crate::find_package::{Functions, not_built};
-use crate::follow::now;
 use crate::terminal::{Color, Terminal};
 use crate::{Output, assignment, print};
 
@@ -73,6 +70,7 @@ impl Install {
         let before = if output.print { found.unwrap_or_default() } else { found? };
         if let Some(before) = &before {
             carry_asset_storage(&client, before, &mut parameters, terminal).await;
+            warn_of_stacks_left_behind(&client, before, &parameters, terminal).await;
         }
         let options =
             InstallOptions { parameters, role: self.role_arn, tags: self.tags.into_iter().collect() };
@@ -162,6 +160,39 @@ async fn carry_asset_storage(
         Err(error) => terminal.announce(&format!(
             "The deployed stacks could not be searched for asset storage of their own, so {PARAMETER} stays empty: {error}"
         )),
+    }
+}
+
+/// Names the stacks that the installation would no longer know, because it gets another state bucket or prefix.
+async fn warn_of_stacks_left_behind(
+    client: &Client,
+    before: &Installation,
+    parameters: &BTreeMap<String, String>,
+    terminal: &Terminal,
+) {
+    const NAMED: usize = 10;
+
+    let changes =
+        |name: &str| parameters.get(name).is_some_and(|new| Some(new) != before.parameters.get(name));
+    if !changes("StateBucket") && !changes("StatePrefix") {
+        return;
+    }
+
+    let value =
+        |name: &str| parameters.get(name).or(before.parameters.get(name)).cloned().unwrap_or_default();
+    let bucket = Some(value("StateBucket")).filter(|name| !name.is_empty());
+    let bucket = bucket.unwrap_or_else(|| format!("cdkd-state-{}", client.account));
+    let prefix = value("StatePrefix");
+
+    // The present bucket may be gone, which is a reason to name another.
+    let left = client.stacks_missing_at(&bucket, &prefix).await.unwrap_or_default();
+    if !left.is_empty() {
+        let names: Vec<String> = left.iter().map(ToString::to_string).collect();
+        terminal.announce(&format!(
+            "warning: `{bucket}` has no records of {} below `{prefix}/`. These stacks keep running without cdkd, and a deploy would \
+             build twins of them. Copy the state first, as docs/storage.md says.",
+            abridged(&names, NAMED, ", ")
+        ));
     }
 }
 
@@ -266,6 +297,13 @@ impl Uninstall {
                 return Ok(());
             }
         }
+
+        // The parameters are gone with the stack, also if its delete is interrupted.
+        if let Some(command) = command_to_install_again(&client).await? {
+            terminal.print(&format!(
+                "This command installs cdkd with the same rules and settings again:\n{command}"
+            ));
+        }
         if self.everything {
             destroy_storage(&client, terminal).await?;
         }
@@ -274,6 +312,18 @@ impl Uninstall {
         terminal.print("cdkd is removed.");
         Ok(())
     }
+}
+
+/// Returns the command that sets the parameters of the installation, unless all have their defaults.
+async fn command_to_install_again(client: &Client) -> Result<Option<String>> {
+    let Some(installation) = client.installation().await? else { return Ok(None) };
+    let chosen = client.chosen_parameters(&installation).await;
+
+    let flag = |(name, value): (&String, &String)| {
+        format!("--parameter {}", print::quoted(&format!("{name}={value}")))
+    };
+    let flags: Vec<String> = chosen.iter().map(flag).collect();
+    Ok((!flags.is_empty()).then(|| format!("cdkdctl install {}", flags.join(" "))))
 }
 
 /// Deletes the asset storage of all regions, and then the state bucket.
@@ -291,151 +341,4 @@ async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
         while client.invoke("cdkd-bootstrap", &payload).await?["done"] == false {}
     }
     Ok(())
-}
-
-/// The result of one check of `doctor`.
-struct Finding {
-    is_healthy: bool,
-    message: String,
-}
-
-impl Finding {
-    fn healthy(message: impl Into<String>) -> Self {
-        Self { is_healthy: true, message: message.into() }
-    }
-
-    fn problem(message: impl Into<String>) -> Self {
-        Self { is_healthy: false, message: message.into() }
-    }
-}
-
-pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
-    let info = json!({ "action": "info" });
-    if output.print {
-        print::command(output, terminal, "aws sts get-caller-identity");
-        print::command(output, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
-        print::invoke(output, terminal, "cdkd-bootstrap", &info);
-        let alarms = "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM";
-        print::command(output, terminal, alarms);
-        return Ok(());
-    }
-    let client = connect(output, terminal).await?;
-    let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
-    let mut findings = vec![Finding::healthy(place)];
-    let installation = client.installation().await?;
-    findings.push(of_stack(installation.as_ref()));
-    if installation.is_some() {
-        match client
-            .invoke("cdkd-bootstrap", &info)
-            .await
-            .and_then(|response| Ok(StorageInfo::read(&response)?))
-        {
-            Ok(info) => findings.extend(of_info(info)),
-            Err(error) => findings.push(Finding::problem(error.to_string())),
-        }
-        match client.alarms().await {
-            Ok(alarms) if alarms.is_empty() => findings.push(Finding::healthy("no alarm is in ALARM state")),
-            Ok(alarms) => findings.extend(alarms.into_iter().map(|(name, description)| {
-                Finding::problem(format!("the alarm `{name}` is in ALARM state: {description}"))
-            })),
-            Err(error) => findings.push(Finding::problem(error.to_string())),
-        }
-        match client.expired_stacks(now().as_millis()).await {
-            Ok(stacks) => findings.extend(stacks.iter().map(expiry_finding)),
-            Err(error) => terminal.note(&format!("expired stacks are not shown: {}", error.message)),
-        }
-    }
-    let rows =
-        findings.iter().map(|finding| json!({ "healthy": finding.is_healthy, "message": finding.message }));
-    if output.json {
-        terminal.print(&format!("{:#}", rows.collect::<Value>()));
-    } else {
-        for finding in &findings {
-            let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
-            let message = finding.message.replace('\n', "\n    ");
-            terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
-        }
-    }
-    let problems = findings.iter().filter(|finding| !finding.is_healthy).count();
-    if problems == 0 {
-        return Ok(());
-    }
-    let message = format!("{problems} of {} checks found a problem", findings.len());
-    Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
-}
-
-/// The schedule needs one check for each stack of a chain, so an expired stack is a problem only after a day.
-fn expiry_finding(stack: &ExpiredStack) -> Finding {
-    const DAY: Duration = Duration::from_hours(24);
-
-    if now().since(Timestamp::from_millis(stack.since)) < DAY {
-        Finding::healthy(stack.to_string())
-    } else {
-        Finding::problem(format!("{stack}; remove the cause, or deploy it with `--expire-in never`"))
-    }
-}
-
-fn of_stack(installation: Option<&Installation>) -> Finding {
-    let Some(found) = installation else {
-        return Finding::problem("cdkd is not installed there: run `cdkdctl install`, or set `AWS_REGION`");
-    };
-    let status = format!("the CloudFormation stack `cdkd` is {}", found.status);
-    if found.is_complete() {
-        Finding::healthy(status)
-    } else {
-        Finding::problem(format!("{status}: run `cdkdctl install` again"))
-    }
-}
-
-/// Reads the response of `cdkd-bootstrap` about the state bucket and asset storage.
-fn of_info(
-    StorageInfo { version, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
-) -> Vec<Finding> {
-    let message = format!(
-        "the functions have version {version}; `{state_bucket}` has the records of {}",
-        several(stacks, "stack")
-    );
-    let mut findings = vec![Finding::healthy(message)];
-    if !unreadable.is_empty() {
-        let names = unreadable.join(", ");
-        let message = format!(
-            "these records cannot be read: {names}; restore an earlier version of their `state.json`"
-        );
-        findings.push(Finding::problem(message));
-    }
-    for RegionInfo { region, asset_bucket_exists, container_repo_exists, error, .. } in assets {
-        let storage = format!("asset storage of {region}");
-        findings.push(match error {
-            Some(error) => Finding::problem(format!("{storage}: {}", error.message)),
-            None if [asset_bucket_exists, container_repo_exists].contains(&Some(false)) => {
-                let remedy = format!("`cdkdctl bootstrap {region}` creates it again");
-                Finding::problem(format!("{storage}: it was deleted; {remedy}"))
-            }
-            None => Finding::healthy(storage),
-        });
-    }
-    findings
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_missing_is_told_with_its_remedy() {
-        let info = json!({
-            "version": "1.0.0", "stateBucket": "s", "stacks": 2, "unreadable": ["Web (eu-west-1)"],
-            "assets": [
-                { "region": "eu-west-1", "assetBucketExists": true, "containerRepoExists": true },
-                { "region": "us-east-1", "assetBucketExists": false, "containerRepoExists": true },
-                { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON", "details": {} } },
-            ],
-        });
-        let findings = of_info(StorageInfo::read(&info).unwrap());
-        let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
-        assert_eq!(told, [true, false, true, false, false]);
-        assert!(findings[3].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[3].message);
-        assert!(!of_stack(None).is_healthy);
-        assert!(StorageInfo::read(&json!({ "assets": 5 })).is_err());
-    }
 }

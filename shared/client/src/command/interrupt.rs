@@ -1,51 +1,69 @@
 //! Catches Ctrl-C while a run is followed or `watch` waits. At all other times it ends the command at once, also at a question.
 
+use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use signal_hook::consts::SIGINT;
+use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
 struct Flags {
+    signal: c_int,
     ends_command: Arc<AtomicBool>,
     was_pressed: Arc<AtomicBool>,
 }
 
-/// A handler that is removed leaves its signal ignored. So these stay, and one of them does what the system would do.
-static FLAGS: LazyLock<Flags> = LazyLock::new(|| {
-    let flags = Flags { ends_command: Arc::new(AtomicBool::new(true)), was_pressed: Arc::default() };
-    // Without a handler, Ctrl-C ends the command, and the run goes on.
-    let _registered = flag::register_conditional_default(SIGINT, Arc::clone(&flags.ends_command))
-        .and_then(|_| flag::register(SIGINT, Arc::clone(&flags.was_pressed)));
-    flags
-});
+impl Flags {
+    /// A handler that is removed leaves its signal ignored. So these stay, and one of them does what the system would do.
+    fn register(signal: c_int) -> Self {
+        let flags =
+            Self { signal, ends_command: Arc::new(AtomicBool::new(true)), was_pressed: Arc::default() };
+        // Without a handler, the signal ends the command, and the run goes on.
+        let _registered = flag::register_conditional_default(signal, Arc::clone(&flags.ends_command))
+            .and_then(|_| flag::register(signal, Arc::clone(&flags.was_pressed)));
+        flags
+    }
+}
 
-/// Ctrl-C is caught as long as this value lives.
+static INTERRUPT: LazyLock<Flags> = LazyLock::new(|| Flags::register(SIGINT));
+static TERMINATION: LazyLock<Flags> = LazyLock::new(|| Flags::register(SIGTERM));
+
+/// A signal is caught as long as this value lives.
 pub struct Interrupts(&'static Flags);
 
 impl Interrupts {
+    /// Catches Ctrl-C.
     pub fn catch() -> Self {
-        FLAGS.was_pressed.store(false, Ordering::SeqCst);
-        FLAGS.ends_command.store(false, Ordering::SeqCst);
-        Self(&FLAGS)
+        Self::of(&INTERRUPT)
     }
 
-    /// Whether Ctrl-C was pressed since the last call.
+    /// Catches the signal with which runners end a job.
+    pub fn catch_termination() -> Self {
+        Self::of(&TERMINATION)
+    }
+
+    fn of(flags: &'static Flags) -> Self {
+        flags.was_pressed.store(false, Ordering::SeqCst);
+        flags.ends_command.store(false, Ordering::SeqCst);
+        Self(flags)
+    }
+
+    /// Whether the signal has come since the last call.
     pub fn take(&self) -> bool {
         self.0.was_pressed.swap(false, Ordering::SeqCst)
     }
 
-    /// Returns when Ctrl-C is pressed.
+    /// Returns when the signal comes.
     pub async fn pressed(&self) {
         while !self.take() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// Ends the command as a Ctrl-C does that is not caught.
-    pub fn end_command() {
-        let _ended = signal_hook::low_level::emulate_default_handler(SIGINT);
+    /// Ends the command as the signal does if it is not caught.
+    pub fn end_command(&self) {
+        let _ended = signal_hook::low_level::emulate_default_handler(self.0.signal);
     }
 }
 
@@ -54,7 +72,7 @@ impl Drop for Interrupts {
         self.0.ends_command.store(true, Ordering::SeqCst);
         // A short run may end before anybody has looked. Without this, a deploy would follow an interrupted plan.
         if self.take() {
-            Self::end_command();
+            self.end_command();
         }
     }
 }

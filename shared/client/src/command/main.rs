@@ -11,10 +11,12 @@ mod app;
 mod app_folder;
 mod approve;
 mod assembly_lock;
+mod cancel;
 mod cdk_arguments;
 mod cdk_flags;
 mod deploy;
 mod destroy;
+mod doctor;
 mod estimate;
 mod file_changes;
 mod find_package;
@@ -23,6 +25,7 @@ mod help;
 mod history;
 mod installation;
 mod interrupt;
+mod leave;
 mod local;
 mod merge;
 mod moves;
@@ -35,6 +38,7 @@ mod relay;
 mod release;
 mod request;
 mod resources;
+mod restore;
 mod rollback;
 mod runs;
 mod saved_plans;
@@ -119,6 +123,8 @@ enum Command {
     /// Shows what a deploy would change; also called `diff`
     #[command(visible_alias = "diff")]
     Plan(plan::Plan),
+    /// Cancels a deploy, and undoes what it has not published
+    Cancel(cancel::Cancel),
     /// Returns stacks to an earlier deploy, without their app
     Rollback(rollback::Rollback),
     /// Lists the deploys of stacks
@@ -172,7 +178,7 @@ enum Command {
     Install(installation::Install),
     /// Creates storage for the assets of a region
     Bootstrap(storage::Bootstrap),
-    /// Shows where the state is kept
+    /// Shows where the state is kept, or restores a lost record
     #[command(subcommand)]
     State(storage::State),
     /// Removes cdkd from the account
@@ -242,6 +248,7 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<Exi
         Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Watch(arguments) => Box::pin(arguments.watching().run(output, terminal)).await,
         Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,
+        Command::Cancel(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Rollback(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::History(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Destroy(arguments) => Box::pin(arguments.run(output, terminal)).await,
@@ -252,6 +259,7 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<Exi
         }
         Command::Import(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::State(storage::State::Info) => storage::info(output, terminal).await,
+        Command::State(storage::State::Restore(arguments)) => Box::pin(arguments.run(output, terminal)).await,
         Command::Adopt(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Release(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Status => Box::pin(status::run(output, terminal)).await,
@@ -270,7 +278,7 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<Exi
         Command::Install(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Bootstrap(arguments) => arguments.run(output, terminal).await,
         Command::Uninstall(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Doctor => installation::doctor(output, terminal).await,
+        Command::Doctor => Box::pin(doctor::run(output, terminal)).await,
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut Arguments::command(), "cdkdctl", &mut std::io::stdout());
             Ok(())

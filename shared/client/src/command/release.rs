@@ -70,6 +70,10 @@ impl Release {
         let region: Region = self.region.as_deref().unwrap_or(client.region.as_str()).parse()?;
         let keys = self.stacks.iter().map(|stack| Ok(RecordKey::new(stack.parse()?, region.clone())));
         let keys: Vec<RecordKey> = keys.collect::<Result<_>>()?;
+        if let Some(twin) = client.twins(&keys).await?.into_iter().find(|twin| twin.shared.is_empty()) {
+            return Err(Error::of(Code::CannotRelease, twin.message()).hint(twin.hint()));
+        }
+
         let mut plans: BTreeMap<&RecordKey, Vec<HandBack>> = BTreeMap::new();
         let mut on_record = Vec::new();
         for key in &keys {

@@ -6,6 +6,8 @@ use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::log::BEFORE;
 use cdkd_core::run::rollback::PREVIOUS;
 use cdkd_core::run::rollback::target::NamedStacks;
 use clap::Args;
@@ -19,7 +21,7 @@ use crate::settings::Settings;
 use crate::terminal::Terminal;
 use crate::{Output, moves, show};
 
-#[derive(Args)]
+#[derive(Args, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Rollback {
     /// The names or construct paths of stacks, or patterns; defaults to all stacks of the deploy
@@ -74,6 +76,16 @@ pub struct Rollback {
 }
 
 impl Rollback {
+    /// Returns the rollback of these stacks to how they were before a run. It asks only about what it deletes.
+    pub fn before_run(stacks: &[RecordKey], run: &str) -> Self {
+        Self {
+            stacks: stacks.iter().map(|key| key.stack.to_string()).collect(),
+            to: Some(format!("{run}{BEFORE}")),
+            require_approval: Some(Approval::Destructive),
+            ..Self::default()
+        }
+    }
+
     fn input(&self) -> Result<StartDeploy> {
         let of_settings = || Settings::of(Path::new("."))?.app_name();
         let mut input = StartDeploy {

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::account::connect;
-use crate::follow::{folder_of, follow, read_result, stacks_of_run, steps_of_ended};
+use crate::follow::{folder_of, look_on, read_result, stacks_of_run, steps_of_ended};
 use crate::settings::write;
 use crate::show::{self, RunRow};
 use crate::terminal::Terminal;
@@ -105,7 +105,7 @@ impl OfRun {
                 }
                 ended
             }
-            None => follow(&client, &execution, terminal).await?,
+            None => look_on(&client, &execution, terminal).await?,
         };
         if let Some(plan) = ended.plan.as_ref()
             && !output.json
@@ -118,10 +118,7 @@ impl OfRun {
         if output.json {
             return Ok(());
         }
-        terminal.print(&format!("\n{error}"));
-        if let Some(code) = Code::ALL.iter().find(|code| code.name() == error.code) {
-            terminal.print(&format!("\n{}", code.page()));
-        }
+        terminal.print(&format!("\n{}", terminal.for_results().error(&error)));
         Ok(())
     }
 

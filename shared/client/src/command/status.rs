@@ -5,7 +5,11 @@ use std::collections::BTreeSet;
 use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Result, StackState};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::abridged;
+use cdkd_core::references::export_state::lock_of;
 use cdkd_core::render::graph::PictureView;
+use cdkd_core::revision::lost::Loss;
+use cdkd_core::revision::restore::LossReport;
+use cdkd_core::run::rollback;
 use cdkd_core::run::rollback::live::PartialDeploy;
 use cdkd_core::text::one_line;
 use cdkd_core::timestamp::Timestamp;
@@ -20,6 +24,8 @@ use crate::{Output, print, show};
 /// How many stacks or resources a line names.
 const NAMED: usize = 10;
 
+const RECORD_LOST: &str = "record lost";
+
 pub async fn run(output: &Output, terminal: &Terminal) -> Result<()> {
     let client = connect(output, terminal).await?;
     if output.print {
@@ -32,20 +38,27 @@ pub async fn run(output: &Output, terminal: &Terminal) -> Result<()> {
     let stacks = client.stacks().await?;
     let details = Box::pin(Details::read(&client, &stacks, terminal)).await;
     if output.json {
-        let rows: Value = stacks.iter().map(|stack| details.json_row(stack)).collect();
+        let unlisted =
+            details.lost.iter().filter(|lost| stacks.iter().all(|stack| stack.key != lock_of(&lost.key)));
+        let rows: Value = stacks
+            .iter()
+            .map(|stack| details.json_row(stack))
+            .chain(unlisted.map(json_row_of_lost))
+            .collect();
         terminal.print(&format!("{rows:#}"));
         return Ok(());
     }
-    if stacks.is_empty() {
+
+    if !stacks.is_empty() {
+        let rows: Vec<_> = stacks.iter().map(|stack| details.table_row(stack, terminal)).collect();
+        terminal.print(&table(&rows));
+    } else if details.lost.is_empty() {
         terminal.note("no stack is deployed");
-        return Ok(());
     }
 
-    let rows: Vec<_> = stacks.iter().map(|stack| details.table_row(stack, terminal)).collect();
-    terminal.print(&table(&rows));
-
+    let of_records = details.lost.iter().map(LossReport::text);
     let of_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
-    for remark in of_deploys.chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
+    for remark in of_records.chain(of_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
         terminal.print(&one_line(&remark));
     }
     Ok(())
@@ -58,12 +71,18 @@ struct Details {
     endings: Endings,
     deploys: LiveDeploys,
     expired: Vec<ExpiredStack>,
+    lost: Vec<LossReport>,
 }
 
 impl Details {
     async fn read(client: &Client, stacks: &[DeployedStack], terminal: &Terminal) -> Self {
-        let (graph, endings, deploys) =
-            futures::join!(client.graph("json"), client.endings(), client.live_deploys());
+        let (graph, endings, deploys, lost) = futures::join!(
+            client.graph("json"),
+            client.endings(),
+            client.live_deploys(),
+            client.lost_records()
+        );
+        let lost = or_note(lost, "lost state records", terminal);
         let graph = or_note(graph, "retired exports and outdated readers", terminal);
         let endings = or_note(endings, "incomplete destroys, pending deletes and expiries", terminal);
 
@@ -85,12 +104,20 @@ impl Details {
         }
 
         let reads = OutputReads::parse(&graph).unwrap_or_default();
-        Self { graph: serde_json::from_str(&graph).unwrap_or_default(), reads, endings, deploys, expired }
+        Self {
+            graph: serde_json::from_str(&graph).unwrap_or_default(),
+            reads,
+            endings,
+            deploys,
+            expired,
+            lost,
+        }
     }
 
     fn state(&self, stack: &DeployedStack) -> (Color, &'static str) {
         match stack.state {
             StackState::Locked => (Color::Yellow, stack.state.name()),
+            _ if self.loss(&stack.key).is_some() => (Color::Red, RECORD_LOST),
             _ if self.endings.partly_destroyed.contains(&stack.key) => (Color::Red, "destroy incomplete"),
             StackState::DeployFailed => (Color::Red, stack.state.name()),
             StackState::Deployed => (Color::Green, stack.state.name()),
@@ -111,6 +138,11 @@ impl Details {
             .find(|deploy| deploy.finished.contains(key) || deploy.unfinished.contains(key))
     }
 
+    /// Returns what is wrong with the record of a stack, or with that of one of its nested stacks.
+    fn loss(&self, key: &RecordKey) -> Option<Loss> {
+        self.lost.iter().find(|lost| lock_of(&lost.key) == *key).map(|lost| lost.problem)
+    }
+
     fn expired(&self, key: &RecordKey) -> Option<&ExpiredStack> {
         self.expired.iter().find(|stack| stack.key == *key)
     }
@@ -124,6 +156,7 @@ impl Details {
         let optional_fields = [
             ("commit", json!(self.deploys.commits.get(key))),
             ("incompleteRun", json!(self.partial_deploy(key).map(|deploy| &deploy.run))),
+            ("recordProblem", json!(self.loss(key))),
             ("expires", json!(self.endings.expiring.get(key))),
             ("staysBecause", json!(self.expired(key).map(|expired| &expired.reason))),
             ("pendingDeletes", json!(self.pending_deletes(stack))),
@@ -204,20 +237,25 @@ impl Details {
     }
 }
 
-/// The list of stacks is of use without any one of the details, so a failure to read it only gives a note.
-fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
+/// A list is of use without any one of the details, so a failure to read it only gives a note.
+pub fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
     read.unwrap_or_else(|error| {
         terminal.note(&format!("{what} are not shown: {}", error.message));
         T::default()
     })
 }
 
+fn json_row_of_lost(LossReport { key, problem }: &LossReport) -> Value {
+    json!({ "stack": key.stack, "region": key.region, "state": RECORD_LOST, "changed": null, "recordProblem": problem })
+}
+
 fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
     let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
     format!(
-        "the run `{}`{} has not finished {}: deploy again, or go back with `cdkdctl rollback`",
+        "the run `{}`{} has not finished {}: deploy again, or go back with `{}`",
         show::short(&deploy.run),
         deploy.claims.as_suffix(),
-        abridged(&unfinished, NAMED, ", ")
+        abridged(&unfinished, NAMED, ", "),
+        rollback::command(deploy.finished.union(&deploy.unfinished), show::short(&deploy.run))
     )
 }

@@ -56,6 +56,8 @@ impl Bootstrap {
 pub enum State {
     /// Shows where state and assets are kept
     Info,
+    /// Brings back the state record of a stack that was deleted, damaged or overwritten
+    Restore(crate::restore::Restore),
 }
 
 pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_client::{Client, Machine, Result};
+use cdkd_client::{Client, Machine, Result, Twin};
 use cdkd_core::drift::report::CheckedStack;
 use cdkd_core::garbage::CollectionSummary;
 use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
-use cdkd_core::name::Region;
+use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::render::result::{OutputView, view};
 use cdkd_core::text::several;
 use clap::Args;
@@ -72,6 +72,14 @@ async fn search(
     response
 }
 
+/// Returns the copies that CloudFormation has of these stacks, or of all if none is named.
+async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Result<Vec<Twin>> {
+    let mut keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
+    keys.retain(|key| region.is_none_or(|region| region == key.region.as_str()));
+    keys.retain(|key| names.is_empty() || names.iter().any(|name| name == key.stack.as_str()));
+    client.twins(&keys).await
+}
+
 /// Prints the report of a search.
 async fn report(client: &Client, response: &Value, output: &Output, terminal: &Terminal) -> Result<()> {
     let text = match view::<OutputView>(response).text {
@@ -115,8 +123,8 @@ impl Drift {
             Deployed { names: &self.stacks, region: self.region.as_deref(), all: false, options: &self.app };
         let (stacks, region) = named.find(&client, output, terminal).await?;
         let input = json!(StartDrift {
-            stacks,
-            region,
+            stacks: stacks.clone(),
+            region: region.clone(),
             accept: self.accept,
             fail: self.fail,
             started_by: show::person(&client.caller).to_owned(),
@@ -126,7 +134,16 @@ impl Drift {
             return Ok(());
         }
         terminal.status("comparing AWS with what was deployed");
-        let response = search(&client, Machine::Drift, &input, output, terminal).await?;
+        let (response, twins) = futures::join!(
+            search(&client, Machine::Drift, &input, output, terminal),
+            twins(&client, &stacks, region.as_deref())
+        );
+        // The check itself needs no permissions for CloudFormation.
+        for twin in twins.unwrap_or_default() {
+            terminal.announce(&format!("warning: {}: {}", twin.message(), twin.hint()));
+        }
+        let response = response?;
+
         // The result of a revert is that of its deploy.
         let is_quiet = self.revert && output.json;
         if !is_quiet {

@@ -63,7 +63,7 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
             () = interrupts.pressed() => {
                 // This ends the prepared synthesis, and removes its folder.
                 drop(standby);
-                Interrupts::end_command();
+                interrupts.end_command();
                 return Ok(());
             }
         }

@@ -15,19 +15,22 @@ use crate::error::{Error, Result};
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 impl ReleasedStack<'_> {
+    /// Returns the stack, or `None` if there is no such stack.
+    pub(super) async fn describe(&self) -> Result<Option<Stack>> {
+        let found = match self.api.describe_stacks().stack_name(&self.name).send().await {
+            Ok(response) => response.stacks.unwrap_or_default().into_iter().next(),
+            Err(error) => match Failure::of(&error) {
+                failure if failure.message.contains("does not exist") => None,
+                failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
+            },
+        };
+        Ok(found.filter(|stack| status(stack) != "DELETE_COMPLETE"))
+    }
+
     /// Waits until CloudFormation does nothing to the stack. Returns `None` if there is no such stack.
     pub(super) async fn wait_until_idle(&self) -> Result<Option<Stack>> {
         loop {
-            let found = match self.api.describe_stacks().stack_name(&self.name).send().await {
-                Ok(response) => response.stacks.unwrap_or_default().into_iter().next(),
-                Err(error) => match Failure::of(&error) {
-                    failure if failure.message.contains("does not exist") => None,
-                    failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
-                },
-            };
-            let Some(stack) = found.filter(|stack| status(stack) != "DELETE_COMPLETE") else {
-                return Ok(None);
-            };
+            let Some(stack) = self.describe().await? else { return Ok(None) };
             if !status(&stack).ends_with("_IN_PROGRESS") || status(&stack) == "REVIEW_IN_PROGRESS" {
                 return Ok(Some(stack));
             }

@@ -1,0 +1,40 @@
+//! [Cancels](cdkd_core::run::cancellation) a deploy.
+
+use cdkd_core::Code;
+use cdkd_core::arn::execution_name;
+use cdkd_core::run::{Run, cancellation};
+use cdkd_http::Failure;
+
+use crate::error::{Error, Result};
+use crate::{Client, Machine};
+
+impl Client {
+    /// Asks an execution of `cdkd-deploy` to start nothing more, and to undo what it has not published. It fails with `Cancelled`,
+    /// unless it is through before it notices.
+    ///
+    /// # Errors
+    /// Fails if the installation cannot cancel, or if the uploads bucket refuses the marker.
+    pub async fn cancel(&self, execution: &str) -> Result<()> {
+        // Whoever may not read the definition can still write the marker.
+        let definition = self.definition(Machine::Deploy.name()).await;
+        if definition.is_ok_and(|definition| !definition.contains(cancellation::FOLDER)) {
+            let hint = format!(
+                "`aws stepfunctions stop-execution --execution-arn {execution}` stops the run and undoes nothing; \
+                 `cdkdctl install` upgrades the installation"
+            );
+            return Err(Error::of(Code::InvalidInput, "the installed cdkd cannot cancel a deploy").hint(hint));
+        }
+
+        let (bucket, key) = self.cancellation_marker(execution);
+        let put = self.s3.put_object().bucket(&bucket).key(key).expected_bucket_owner(&self.account);
+        let sent = put.send().await;
+        sent.map(drop).map_err(|error| self.explain(Failure::of(&error), &format!("write to `{bucket}`")))
+    }
+
+    /// Returns the bucket and the key of the object that cancels a deploy.
+    pub fn cancellation_marker(&self, execution: &str) -> (String, String) {
+        let run =
+            Run::of_execution(execution).map_or_else(|| execution_name(execution).to_owned(), |run| run.name);
+        (self.bucket("uploads"), cancellation::marker(&run))
+    }
+}

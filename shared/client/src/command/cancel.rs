@@ -1,0 +1,242 @@
+//! `cancel`.
+
+use cdkd_client::{Client, Error, Execution, Machine, Result};
+use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::steps::finish::Outcome;
+use cdkd_core::run::{cancellation, rollback};
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::follow::{Ended, folder_of, look_on, stacks_of_run};
+use crate::leave::has_begun;
+use crate::rollback::Rollback;
+use crate::terminal::Terminal;
+use crate::{Output, print, select, show};
+
+#[derive(Args)]
+pub struct Cancel {
+    /// The name of the run, a prefix of it, its ARN, or one of its stacks; defaults to the only run in progress
+    #[arg(value_name = "RUN | STACK")]
+    target: Option<String>,
+}
+
+/// A deploy or destroy that has not ended.
+struct Running {
+    execution: Execution,
+    stacks: Vec<String>,
+    started_by: String,
+    /// Whether it has locked its stacks. It has changed nothing before that.
+    has_begun: bool,
+}
+
+impl Running {
+    fn name(&self) -> &str {
+        show::short(self.execution.name())
+    }
+
+    fn describe(&self) -> String {
+        let kind = if self.execution.machine == Machine::Destroy { "destroy" } else { "deploy" };
+        let stacks = if self.stacks.is_empty() { "an app".to_owned() } else { self.stacks.join(", ") };
+        let waits = if self.has_begun { "" } else { ", not begun" };
+        format!("`{}` ({kind} of {stacks}{waits})", self.name())
+    }
+
+    /// Whether the run has nothing that it could undo.
+    fn is_only_stopped(&self) -> bool {
+        !self.has_begun || self.execution.machine == Machine::Destroy
+    }
+}
+
+impl Cancel {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        let client = connect(output, terminal).await?;
+        let stack = self.target.as_deref().and_then(|target| select::stack_argument(target).ok());
+        let run = choose(running(&client).await?, self.target.as_deref(), stack.as_deref())?;
+        let execution = &run.execution.arn;
+        if output.print {
+            print::command(output, terminal, &aws_command(&client, &run));
+            return Ok(());
+        }
+
+        let is_of_other = self.target.is_none() && run.started_by != show::person(&client.caller);
+        if is_of_other
+            && terminal.can_ask()
+            && !terminal.confirm(&format!("Cancel {}, which you have not started?", run.describe()))?
+        {
+            return Ok(());
+        }
+
+        terminal.note(&format!("cancelling {}", run.describe()));
+        if run.execution.machine == Machine::Deploy {
+            let cancelled = client.cancel(execution).await;
+            if run.has_begun {
+                cancelled?;
+            }
+        }
+        if run.is_only_stopped() {
+            client.stop(execution).await?;
+        }
+
+        let ended = Box::pin(look_on(&client, execution, terminal)).await?;
+        Box::pin(conclude(&client, &run, ended, output, terminal)).await
+    }
+}
+
+fn aws_command(client: &Client, run: &Running) -> String {
+    let execution = &run.execution.arn;
+    if run.is_only_stopped() {
+        return format!("aws stepfunctions stop-execution --execution-arn {execution}");
+    }
+
+    let (bucket, key) = client.cancellation_marker(execution);
+    format!("aws s3api put-object --bucket {bucket} --key {}", print::quoted(&key))
+}
+
+async fn running(client: &Client) -> Result<Vec<Running>> {
+    let (deploys, destroys) =
+        futures::join!(client.running(Machine::Deploy), client.running(Machine::Destroy));
+    let mut executions = deploys?;
+    match destroys {
+        // The role of another account may only deploy.
+        Err(error) if error.is(Code::AccessDenied) => {}
+        destroys => executions.extend(destroys?),
+    }
+
+    let found =
+        futures::future::try_join_all(executions.into_iter().map(|execution| describe(client, execution)));
+    Ok(found.await?.into_iter().flatten().collect())
+}
+
+/// Returns `None` for a dry run.
+async fn describe(client: &Client, execution: Execution) -> Result<Option<Running>> {
+    let folder = folder_of(&execution.arn);
+    let (described, selected) =
+        futures::try_join!(client.describe(&execution.arn), stacks_of_run(client, &folder))?;
+    let input = described.input;
+    if input["dryRun"] == true || input["options"]["dryRun"] == true {
+        return Ok(None);
+    }
+
+    let has_begun = has_begun(client, &folder, selected.as_deref().unwrap_or_default()).await?;
+    let stacks = match selected {
+        Some(selected) => selected.iter().map(|stack| stack.stack.to_string()).collect(),
+        None => show::items(&input["stacks"]).map(show::plain).collect(),
+    };
+    let started_by = input["startedBy"].as_str().unwrap_or_default().to_owned();
+    Ok(Some(Running { execution, stacks, started_by, has_begun }))
+}
+
+/// Finds the run that is meant. `stack` is the target as the name of a stack.
+fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> Result<Running> {
+    if let Some(target) = target {
+        let has_stack = |run: &Running| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
+        let meanings: [&dyn Fn(&Running) -> bool; 4] = [
+            &|run| run.execution.arn == target || run.execution.name() == target,
+            &|run| has_stack(run) && run.has_begun,
+            &has_stack,
+            &|run| !target.is_empty() && run.execution.name().starts_with(target),
+        ];
+        let meaning = meanings.into_iter().find(|fits| runs.iter().any(fits));
+        runs.retain(|run| meaning.is_some_and(|fits| fits(run)));
+    }
+
+    if runs.len() > 1 {
+        let names: Vec<String> = runs.iter().map(Running::describe).collect();
+        let message = format!("several runs are in progress: {}", names.join(", "));
+        return Err(Error::of(Code::InvalidInput, message).hint("name one of them: `cdkdctl cancel RUN`"));
+    }
+    runs.pop().ok_or_else(|| {
+        let of_target = target.map(|target| format!(" of `{target}`")).unwrap_or_default();
+        Error::of(Code::InvalidInput, format!("no deploy or destroy{of_target} is in progress"))
+            .hint("`cdkdctl runs` lists the newest runs, and `cdkdctl rollback STACK` undoes a deploy that has ended")
+    })
+}
+
+/// Says what the run has left, and how to undo the stacks that were through.
+async fn conclude(
+    client: &Client,
+    run: &Running,
+    ended: Ended,
+    output: &Output,
+    terminal: &Terminal,
+) -> Result<()> {
+    let summaries: Vec<_> = ended.view.stacks.iter().map(|stack| &stack.summary).collect();
+    let is_deploy = run.execution.machine == Machine::Deploy;
+    let published: Vec<RecordKey> =
+        if is_deploy { cancellation::published(summaries.iter().copied()) } else { Vec::new() };
+    let command = (!published.is_empty()).then(|| rollback::command(&published, run.name()));
+    if !output.json && !summaries.is_empty() {
+        terminal.print(show::result(&ended, false, terminal).trim_end());
+    }
+
+    // A run may have begun just before it was stopped.
+    let folder = folder_of(&run.execution.arn);
+    let selected = stacks_of_run(client, &folder).await?.unwrap_or_default();
+    let has_begun = run.has_begun || has_begun(client, &folder, &selected).await?;
+    let is_left_half_way = summaries.iter().any(|summary| summary.outcome == Outcome::Failed);
+
+    let verdict = match &ended.error {
+        None => "had ended before it could be cancelled",
+        Some(_) if !has_begun => "is cancelled, and has changed nothing",
+        Some(_) if !is_deploy => {
+            "is stopped; what it has deleted is gone, and the next destroy or deploy goes on from there"
+        }
+        Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
+        Some(_) => "is cancelled, and what it had not published is undone",
+    };
+    if output.json {
+        let stacks: Value = summaries.iter().map(|summary| json!(summary)).collect();
+        let Execution { arn, .. } = &run.execution;
+        let is_cancelled = ended.error.is_some();
+        let result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": stacks, "rollback": command });
+        terminal.print(&format!("{result:#}"));
+        return Ok(());
+    }
+
+    terminal.print(&format!("The run `{}` {verdict}.", run.name()));
+    let Some(command) = command else { return Ok(()) };
+    terminal.print(&format!("This command undoes the stacks that were through already:\n{command}"));
+    if terminal.can_ask() && terminal.ask("Run it now? [y/N] ")?.to_lowercase().starts_with('y') {
+        return Box::pin(Rollback::before_run(&published, run.execution.name()).run(output, terminal)).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(target: Option<&str>) -> Result<String> {
+        let table = [("abc1", "Web", false), ("abc2", "Web", true), ("Web7", "Db", false)];
+        let runs = table.map(|(name, stack, has_begun)| Running {
+            execution: Execution {
+                arn: format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}"),
+                machine: Machine::Deploy,
+                status: "RUNNING".into(),
+                started: 0,
+                ended: None,
+            },
+            stacks: vec![stack.into()],
+            started_by: String::new(),
+            has_begun,
+        });
+        choose(runs.into(), target, target).map(|run| run.name().to_owned())
+    }
+
+    #[test]
+    fn a_stack_means_the_run_that_works_on_it() {
+        assert_eq!(chosen(Some("Web")).unwrap(), "abc2");
+        assert_eq!(chosen(Some("Db")).unwrap(), "Web7");
+        assert_eq!(chosen(Some("abc1")).unwrap(), "abc1");
+    }
+
+    #[test]
+    fn nothing_is_guessed_among_several_runs() {
+        for target in [None, Some("abc")] {
+            assert!(chosen(target).unwrap_err().message.starts_with("several runs are in progress"));
+        }
+        assert!(chosen(Some("Net")).unwrap_err().message.starts_with("no deploy or destroy of `Net`"));
+    }
+}

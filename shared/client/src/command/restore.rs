@@ -1,0 +1,115 @@
+//! `state restore`.
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::restore::RestoreReport;
+use cdkd_core::text::{format_time, one_line};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::terminal::Terminal;
+use crate::{Output, print};
+
+const FUNCTION: &str = "cdkd-save-state";
+
+#[derive(Args)]
+pub struct Restore {
+    /// The name or the construct path of the stack
+    #[arg(value_parser = crate::select::stack_argument)]
+    stack: String,
+    /// The region of the stack, if it is known in more than one
+    #[arg(long)]
+    region: Option<String>,
+    /// Declares that the present record, or its absence, is meant
+    #[arg(long)]
+    accept: bool,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// The response of the function.
+#[derive(Deserialize)]
+struct Restored {
+    #[serde(flatten)]
+    key: RecordKey,
+    records: Vec<RestoreReport>,
+}
+
+impl Restore {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        if output.print {
+            print::invoke(output, terminal, FUNCTION, &self.payload(false));
+            return Ok(());
+        }
+        let client = connect(output, terminal).await?;
+
+        let (response, planned) = invoke(&client, &self.payload(true)).await?;
+        let key = &planned.key;
+        if planned.records.is_empty() {
+            let text = format!(
+                "The state record of {key} is the one that cdkd has written last, so nothing is restored."
+            );
+            terminal.print(&if output.json { format!("{response:#}") } else { text });
+            return Ok(());
+        }
+
+        for line in planned.records.iter().flat_map(describe) {
+            terminal.announce(&one_line(&line));
+        }
+        let (question, done) = if self.accept {
+            (
+                format!("Accept the present state of {key}?"),
+                format!("The present state of {key} is accepted."),
+            )
+        } else {
+            (format!("Restore the state of {key}?"), format!("The state of {key} is restored."))
+        };
+        if !self.yes && !terminal.confirm(&question)? {
+            return Ok(());
+        }
+
+        let (response, _) = invoke(&client, &self.payload(false)).await?;
+        terminal.print(&if output.json { format!("{response:#}") } else { done });
+        Ok(())
+    }
+
+    fn payload(&self, dry_run: bool) -> Value {
+        let mut payload =
+            json!({ "action": "restore", "stack": self.stack, "accept": self.accept, "dryRun": dry_run });
+        if let Some(region) = &self.region {
+            payload["region"] = json!(region);
+        }
+        payload
+    }
+}
+
+async fn invoke(client: &Client, payload: &Value) -> Result<(Value, Restored)> {
+    let response = client.invoke(FUNCTION, payload).await?;
+    let restored = Restored::deserialize(&response).map_err(|_| {
+        Error::of(
+            Code::InvalidInput,
+            "this version of `cdkdctl` cannot read the response of the installed cdkd",
+        )
+        .hint("use the `cdkdctl` of the installed version")
+    })?;
+    Ok((response, restored))
+}
+
+fn describe(RestoreReport { loss, written_at, restored, forgotten }: &RestoreReport) -> Vec<String> {
+    let mut heading = loss.problem.describe(&loss.key);
+    if let Some(time) = written_at {
+        heading = format!("{heading}; the version of {} takes its place", format_time(*time));
+    }
+
+    let back =
+        restored.iter().map(|address: &ResourceAddress| format!("  + {address}  comes back on record"));
+    let gone = forgotten
+        .iter()
+        .map(|address| format!("  - {address}  is no longer in this stack, and stays in AWS"));
+    [heading].into_iter().chain(back).chain(gone).collect()
+}

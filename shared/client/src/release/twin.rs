@@ -1,0 +1,111 @@
+//! Finds the stack that `cdk deploy` has built in CloudFormation beside one of cdkd.
+
+use std::collections::BTreeSet;
+
+use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::proxy::is_proxy;
+use cdkd_core::release::Deployed;
+use cdkd_core::schema::{is_custom, is_expanded};
+use cdkd_core::state::Record;
+use cdkd_core::template::for_cloudformation::is_being_adopted;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::ReleasedStack;
+use super::stack::status;
+use crate::Client;
+use crate::error::{Error, Result};
+
+/// How many stacks are asked about at a time. CloudFormation throttles early.
+const AT_ONCE: usize = 4;
+
+/// A stack that both cdkd and CloudFormation have deployed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Twin {
+    pub key: RecordKey,
+    /// The physical ids that both have. A delete of either stack would take these resources from the other.
+    pub shared: BTreeSet<String>,
+}
+
+impl Twin {
+    pub fn message(&self) -> String {
+        let key = &self.key;
+        match self.shared.first() {
+            None => format!(
+                "CloudFormation has a second copy of {key} with resources of its own, as `cdk deploy` builds it"
+            ),
+            Some(id) => format!("CloudFormation has a stack {key} too, and both have the resource `{id}`"),
+        }
+    }
+
+    pub fn hint(&self) -> String {
+        let RecordKey { stack, region } = &self.key;
+        if self.shared.is_empty() {
+            format!(
+                "make sure that nothing uses that copy, and delete it with `aws cloudformation delete-stack --stack-name {stack} --region {region}`"
+            )
+        } else {
+            format!(
+                "delete neither; to leave the resources to CloudFormation, run `cdkdctl destroy {stack} --region {region} --retain-all`"
+            )
+        }
+    }
+}
+
+impl Client {
+    /// Returns those of the stacks of which CloudFormation has a copy. Proxy stacks, and those of an adoption or a release, are none.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn twins(&self, keys: &[RecordKey]) -> Result<Vec<Twin>> {
+        let found: Vec<_> =
+            stream::iter(keys).map(|key| self.twin(key)).buffered(AT_ONCE).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    async fn twin(&self, key: &RecordKey) -> Result<Option<Twin>> {
+        let stack = self.released(&key.region, key.stack.as_str());
+        if !stack.has_resources_of_app().await? {
+            return Ok(None);
+        }
+        let record = match self.record(key).await {
+            Err(error) if error.is(Code::StackNotFound) => return Ok(None),
+            record => record?,
+        };
+        if record.is_empty() {
+            return Ok(None);
+        }
+
+        let shared = stack.physical_ids().await?.intersection(&unique_ids(&record)).cloned().collect();
+        Ok(Some(Twin { key: key.clone(), shared }))
+    }
+}
+
+/// Returns the physical ids of a record, except for those that a copy of the stack may repeat.
+fn unique_ids(record: &Record) -> BTreeSet<String> {
+    let states = record.resource_states().map(|(_, state)| state);
+    let unique = states.filter(|state| !is_custom(state.type_name()) && !is_expanded(state.type_name()));
+    unique.map(|state| state.id().to_string()).collect()
+}
+
+impl ReleasedStack<'_> {
+    async fn has_resources_of_app(&self) -> Result<bool> {
+        let is_empty = |found: &_| ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(found));
+        if self.describe().await?.as_ref().is_none_or(is_empty) {
+            return Ok(false);
+        }
+
+        let template = self.template().await?.unwrap_or_default();
+        Ok(!is_proxy(&template) && !is_being_adopted(&template) && Deployed::of_template(&template).is_none())
+    }
+
+    async fn physical_ids(&self) -> Result<BTreeSet<String>> {
+        let pages = self.api.list_stack_resources().stack_name(&self.name).into_paginator().items().send();
+        let listed: Vec<_> = pages
+            .try_collect()
+            .await
+            .map_err(|error| Error::of_sdk(&error, &format!("list the resources of {self}")))?;
+        Ok(listed.into_iter().filter_map(|resource| resource.physical_resource_id).collect())
+    }
+}
