@@ -75,6 +75,20 @@ pub struct Step {
     /// What happens to the things before the run.
     #[serde(skip_serializing_if = "is_default")]
     pub before: Vec<Interference>,
+    /// What happens to the record of a stack before the run, and is mended with a restore.
+    #[serde(skip_serializing_if = "is_default")]
+    pub accident: Option<(StackName, Accident)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Accident {
+    Deleted,
+    Damaged,
+    /// An earlier version is copied over the record.
+    Older,
+    /// The record of another stack is copied over it.
+    OfAnotherStack,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

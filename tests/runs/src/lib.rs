@@ -157,7 +157,7 @@ impl Search {
             Subject::FirstDeploys => generate::first::history(seed),
             Subject::Lifecycle => generate::lifecycle::history(seed),
         };
-        History { switched_off: self.switched_off, ..history }
+        History { switched_off: self.switched_off, ..generate::incidents::add(history) }
     }
 }
 

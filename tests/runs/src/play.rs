@@ -1,5 +1,6 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
+mod accidents;
 mod adoptions;
 mod laws;
 mod moves;
@@ -111,6 +112,10 @@ impl Player<'_> {
         let Some(intent) = self.prepare(&step.action).await? else {
             return Box::pin(self.destroy_importer(importer)).await;
         };
+        if let Some((stack, accident)) = step.accident {
+            Box::pin(self.survive(stack, accident, &intent)).await?;
+        }
+
         let mut beside = None;
         if let Some(overlap) = &step.beside {
             self.apps.edit(&overlap.edits);

@@ -61,6 +61,17 @@ pub fn answer(account: &Account, actor: &Actor, action: &str, input: &Value) -> 
                 json!({ "ProgressEvent": requests.get(text(input, "RequestToken")).map(Request::event) }),
             );
         }
+        // What the handler has done by then stays.
+        "CancelResourceRequest" => {
+            let request = requests.get_mut(text(input, "RequestToken"));
+            let Some(request) = request.filter(|request| runtime::now() < request.ends_at) else {
+                return Err(failure(400, "ConcurrentModificationException", "The request has ended."));
+            };
+            request.accepted["OperationStatus"] = json!("CANCEL_IN_PROGRESS");
+            request.ended = request.accepted.clone();
+            request.ended["OperationStatus"] = json!("CANCEL_COMPLETE");
+            return Ok(json!({ "ProgressEvent": request.accepted }));
+        }
         "ListResourceRequests" => {
             let deletes =
                 requests.values().map(Request::event).filter(|event| event["Operation"] == "DELETE");

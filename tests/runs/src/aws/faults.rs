@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cdkd_core::arn::execution_name;
+use cdkd_core::run::cancellation;
 use cdkd_http::Failure;
 use serde::{Deserialize, Serialize};
 
-use super::account;
 use super::lambda::Caller;
+use super::{UPLOADS_BUCKET, account};
 use crate::app::is_default;
 use crate::runtime;
 
@@ -51,6 +53,8 @@ pub enum Mishap {
     Stopped,
     /// The execution is stopped, and the function dies too.
     Killed,
+    /// Somebody cancels the run after the request.
+    Cancelled,
 }
 
 /// The code with which a handler fails.
@@ -124,6 +128,10 @@ impl Incident {
         }
     }
 
+    pub fn is_cancellation(&self) -> bool {
+        self.mishap == Mishap::Cancelled
+    }
+
     pub fn is_delete(&self) -> bool {
         self.request.to_lowercase().starts_with("delete")
     }
@@ -193,6 +201,12 @@ pub async fn serve<T>(
     }
     if let (Mishap::Stopped | Mishap::Killed, Some(execution)) = (mishap, &caller.execution) {
         account.executions.borrow().stop(execution);
+    }
+    if let (Mishap::Cancelled, Some(execution)) = (mishap, &caller.execution) {
+        let marker = cancellation::marker(execution_name(execution));
+        account.s3.borrow_mut().write(UPLOADS_BUCKET, &marker, Vec::new(), None);
+        // People cancel because something takes long.
+        runtime::sleep(Duration::from_millis(fastrand::u64(..6000))).await;
     }
     match mishap {
         Mishap::Unanswered => Err(unavailable()),

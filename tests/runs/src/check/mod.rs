@@ -60,6 +60,8 @@ pub enum Invariant {
     NoInternalError,
     /// No run gets around a rule of the installation, deletes while an alarm is on, or lets a lasting stack expire.
     GuardsHold,
+    /// No run acts on a record that somebody has deleted or overwritten, and a restore brings back the last one.
+    LostRecordIsNoticed,
 }
 
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use super::view::View;
 use super::{Checked, Checker, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, Resource};
-use crate::aws::faults::Target;
+use crate::aws::faults::{Incident, Target};
 use crate::run::{Command, Run};
 
 /// A request that AWS has refused or failed.
@@ -100,7 +100,8 @@ impl Scene<'_> {
         let law = |what| (Invariant::FailedDeployIsUndone, what);
         let setbacks = self.setbacks();
         // One setback is the cause of the failure. Only another one can have hit the undo.
-        let is_disturbed = setbacks.len() + usize::from(run.intent.has_alarm) > 1 && !claims_undo(run, stack);
+        let is_called_off = run.intent.has_alarm || self.faults.iter().any(Incident::is_cancellation);
+        let is_disturbed = setbacks.len() + usize::from(is_called_off) > 1 && !claims_undo(run, stack);
 
         for (id, first) in self.first_calls(run, stack) {
             let is = self.after.resources.get(id);

@@ -1,6 +1,7 @@
 //! Generates the history of a seed.
 
 pub mod first;
+pub mod incidents;
 pub mod lifecycle;
 mod links;
 pub mod moves;

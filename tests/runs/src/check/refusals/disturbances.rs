@@ -2,7 +2,7 @@
 
 use super::Scene;
 use crate::aws::cloud::Operation;
-use crate::aws::faults::{MESSAGE, Mishap, Target};
+use crate::aws::faults::{Incident, MESSAGE, Mishap, Target};
 use crate::run::{Failure, Run};
 
 impl Scene<'_> {
@@ -12,6 +12,10 @@ impl Scene<'_> {
         let has_died = self.faults.iter().any(|fault| matches!(fault.mishap, Mishap::Dies | Mishap::Killed));
         if run.execution.is_empty() && failure.code == "Runtime.ExitError" && has_died {
             return true;
+        }
+
+        if failure.code == "Cancelled" {
+            return self.faults.iter().any(Incident::is_cancellation);
         }
 
         let said = format!("{} {}", failure.message, run.result);

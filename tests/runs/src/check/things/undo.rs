@@ -6,6 +6,7 @@ use super::bounds::names;
 use super::ledger::{Entry, Ledger};
 use super::template::plain;
 use super::{Report, is_setting};
+use crate::aws::faults::Incident;
 use crate::aws::types::{FILTER, schema_of};
 use crate::check::{Checked, Invariant, ensure};
 
@@ -48,7 +49,9 @@ impl Ledger {
     /// Whether a request other than a delete has failed, besides the one that has caused the failure.
     fn may_have_hit_restore(&self, report: &Report) -> bool {
         let lasting: Vec<_> = report.faults.iter().filter(|fault| fault.is_lasting()).collect();
-        let has_other_cause = self.explains_failure(report) || report.has_failed_at_broken_resource();
+        let is_cancelled = report.faults.iter().any(Incident::is_cancellation);
+        let has_other_cause =
+            is_cancelled || self.explains_failure(report) || report.has_failed_at_broken_resource();
 
         lasting.iter().any(|fault| !fault.is_delete()) && (lasting.len() > 1 || has_other_cause)
     }

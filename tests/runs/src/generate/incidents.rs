@@ -1,0 +1,48 @@
+//! Adds to any history the deploys that somebody cancels, and the records that somebody deletes or overwrites.
+
+use fastrand::Rng;
+
+use crate::app::{STACKS, app_of};
+use crate::aws::faults::{Fault, Mishap, Target};
+use crate::history::{Accident, Action, History, Step};
+
+const ACCIDENTS: [Accident; 4] =
+    [Accident::Deleted, Accident::Damaged, Accident::Older, Accident::OfAnotherStack];
+
+/// Every third history gets incidents. They have random numbers of their own, so that the others stay as they are.
+pub fn add(mut history: History) -> History {
+    if history.seed % 3 != 1 || history.only_moves {
+        return history;
+    }
+
+    let mut random = Rng::with_seed(!history.seed);
+    // Only a request that takes time can be cancelled.
+    history.has_slow_resources |= random.u8(..4) > 0;
+
+    for step in &mut history.steps {
+        let Action::Deploy(deploy) = &step.action else { continue };
+        let app = deploy.app;
+
+        match random.u8(..10) {
+            0..4 => {
+                let fault = cancellation(&mut random, step);
+                step.faults.push(fault);
+            }
+            4..7 => {
+                let stacks: Vec<_> = STACKS.into_iter().filter(|stack| app_of(*stack) == app).collect();
+                step.accident = random.choice(stacks).zip(random.choice(ACCIDENTS));
+            }
+            _ => {}
+        }
+    }
+    history
+}
+
+fn cancellation(random: &mut Rng, step: &Step) -> Fault {
+    let (on, most) = if random.u8(..4) > 0 { (Target::Resource, 4) } else { (Target::Write, 40) };
+    let mut at = random.u32(..most);
+    while step.faults.iter().any(|fault| (fault.on, fault.at) == (on, at)) {
+        at += 1;
+    }
+    Fault { on, at, mishap: Mishap::Cancelled, ..Fault::default() }
+}
