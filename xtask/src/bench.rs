@@ -3,6 +3,7 @@
 mod aged;
 mod app;
 mod build;
+mod cancel;
 mod change;
 mod cost;
 mod critical_path;
@@ -138,6 +139,8 @@ enum Deploys {
     TsNode,
     /// From the failure of a deploy until the old code is live
     Undo,
+    /// From `cdkdctl cancel` until the old code is live
+    Cancel,
     /// The requests of an ordinary deploy
     Requests,
     /// Twelve stacks in a branching graph
@@ -167,6 +170,7 @@ fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String>
         Deploys::Watch => watch::with_tsx(),
         Deploys::TsNode => watch::with_ts_node(),
         Deploys::Undo => undo::measure(),
+        Deploys::Cancel => cancel::measure(),
         Deploys::Requests => requests::measure(against),
         Deploys::Graph => graph::branching(),
         Deploys::Unchanged => graph::unchanged(),

@@ -45,6 +45,13 @@ pub(crate) fn run(api: &Api, arguments: &[&str]) -> Said {
     Said::of(api.cdkdctl().unwrap().args(arguments))
 }
 
+/// Returns the arguments of the first command in a text that begins with these words. It ends with its line or its backtick.
+#[track_caller]
+pub(crate) fn command_in<'t>(text: &'t str, start: &str) -> Vec<&'t str> {
+    let at = text.find(start).unwrap_or_else(|| panic!("no `{start}` in {text}"));
+    text[at..].split(['`', '\n']).next().unwrap().split_whitespace().skip(1).collect()
+}
+
 /// Writes an app into a folder of its own.
 pub(crate) fn folder(world: &World, name: &str, app: &App) -> PathBuf {
     let folder = world.aws.folder().join(name);
@@ -106,10 +113,12 @@ fn an_app_is_planned_deployed_shown_and_destroyed() {
     run(&["destroy", "CommandP", "CommandC", "--dry-run"]).shows("- ");
     run(&["destroy", "CommandC"]).refuses("--yes");
     run(&["destroy", "CommandP", "--yes"]).refuses("StackHasActiveImportsError");
-    run(&["logs"]).shows("## What to do");
+    let logs = run(&["logs"]).shows("StackHasActiveImportsError: ");
+    assert!(logs.trim_end().ends_with("`cdkdctl explain StackHasActiveImportsError` says more"), "{logs}");
     run(&["destroy", "CommandP", "CommandC", "--yes"]).shows("CommandC us-east-1: destroyed");
     run(&["status"]).shows("");
     run(&["outputs", "CommandP"]).refuses("StackNotFound");
+    run(&["history", "CommandP"]).shows("CommandP  us-east-1  root");
     run(&["deploy", "Nothing"]).refuses("AppNotFound");
     run(&["explain", "StackLockd"]).refuses("did you mean `StackLocked`?");
 }
@@ -272,12 +281,16 @@ fn cdkd_is_installed_examined_and_removed() {
     let state = format!("cdkd-state-{}", api.account());
     let record = "cdkd/Stays/us-east-1/state.json";
     api.put_object(&state, record, br#"{"version": 9, "resources": {}}"#).unwrap();
+    let elsewhere =
+        run(api, &["upgrade", package, "--parameter", "StatePrefix=other"]).refuses("NotConfirmed");
+    assert!(elsewhere.contains("has no records of Stays (us-east-1)"), "{elsewhere}");
     run(api, &["uninstall", "--yes", "--everything"]).refuses("AssetStorageInUse");
     let assets = format!("cdkd-assets-{}-eu-west-1", api.account());
     assert!(api.in_region("eu-west-1").bucket_exists(&assets).unwrap());
     api.delete_object(&state, record).unwrap();
 
-    run(api, &["uninstall", "--yes", "--everything"]).shows("cdkd is removed");
+    let removed = run(api, &["uninstall", "--yes", "--everything"]).shows("cdkd is removed");
+    assert!(removed.contains("\ncdkdctl install --parameter LogRetentionDays=7\n"), "{removed}");
     for bucket in ["artifacts", "runs", "uploads"] {
         assert!(
             !api.bucket_exists(&format!("cdkd-{bucket}-{}-{}", api.account(), api.region())).unwrap(),

@@ -245,14 +245,25 @@ fn a_revert_undoes_what_people_have_changed_and_deploys_nothing_else() {
 
 #[test]
 fn a_revert_brings_a_deleted_function_back_to_the_log_group_that_is_named_after_it() {
+    revert_deleted_function("DriftLogGroup", None);
+}
+
+#[test]
+fn a_revert_does_the_same_for_a_function_with_a_given_name() {
+    revert_deleted_function("DriftNamed", Some("drift-named"));
+}
+
+fn revert_deleted_function(stack: &str, given_name: Option<&str>) {
     let world = world();
     let api = world.aws.api();
-    let stack = "DriftLogGroup";
     let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
-    let function = json!({
+    let mut function = json!({
         "Role": { "Fn::GetAtt": ["Role", "Arn"] }, "Runtime": "python3.12", "Handler": "index.handle",
         "Code": { "ZipFile": "def handle(event, context): pass" },
     });
+    if let Some(name) = given_name {
+        function["FunctionName"] = json!(name);
+    }
     let resources = json!({
         "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } },
         "Function": { "Type": "AWS::Lambda::Function", "Properties": function },

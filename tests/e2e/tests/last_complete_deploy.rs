@@ -4,7 +4,7 @@ use cdkd_e2e::{App, PARAMETER, Stack, World, read, setting, world};
 use cdkd_test_support::Json;
 use serde_json::json;
 
-use crate::command::run;
+use crate::command::{command_in, run};
 use crate::lifecycle::resources::table;
 
 /// Returns a table, and a stack that reads its name weakly.
@@ -33,7 +33,11 @@ fn fail_twice(world: &World, name: &str) -> (String, [String; 2]) {
         let run =
             world.deploy_with(shop(name, "other"), json!({ "commit": commit, "startedBy": "pipeline" }));
         let cause = run.refused("ProvisioningFailed");
-        assert_eq!(cause["hint"].to_string().contains("`cdkdctl rollback`"), commit == "decade", "{cause}");
+        assert_eq!(
+            cause["hint"].to_string().contains(&format!("`cdkdctl rollback {name}")),
+            commit == "decade",
+            "{cause}"
+        );
         run.name().to_owned()
     });
     (orders, runs)
@@ -106,4 +110,86 @@ fn an_app_that_keeps_the_good_half_of_a_failed_deploy_is_complete_without_a_chan
 
     world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "appName": "half" })).output();
     assert_eq!(["HalfA", "HalfB"].map(|name| world.held(name)), ["kept", "old"]);
+}
+
+fn settings(values: &[(&str, &str)]) -> App {
+    let stack = |(name, value): &(&str, &str)| Stack::with(name, &json!({ "P": setting(&json!(value)) }));
+    values.iter().map(stack).fold(App::default(), App::stack)
+}
+
+#[test]
+fn the_hint_of_status_undoes_the_failed_deploy_and_not_a_later_one() {
+    let world = world();
+    let api = world.aws.api();
+    let dev = |first, second| settings(&[("HintDevA", first), ("HintDevB", second)]);
+    world.deploy(dev("good", "good"));
+    world.deploy(settings(&[("HintProd", "old")]));
+
+    world.fail(PARAMETER, "UPDATE", "breaks dev");
+    world.try_deploy(dev("half", "breaks dev")).refused("ProvisioningFailed");
+    world.deploy(settings(&[("HintProd", "new")]));
+
+    let status = run(api, &["status"]).shows("has not finished HintDevB");
+    run(api, &command_in(&status, "cdkdctl rollback")).shows("HintDevA");
+    assert_eq!(["HintDevA", "HintProd"].map(|stack| world.held(stack)), ["good", "new"]);
+
+    // A deploy that has nothing to do has succeeded too.
+    world.deploy(dev("good", "good"));
+    assert!(!run(api, &["status"]).shows("HintDevB").contains("failed"));
+}
+
+#[test]
+fn the_failures_of_an_unrelated_stack_do_not_count_for_a_named_one() {
+    let world = world();
+    let deploy =
+        |value: &str, other: &str| world.try_deploy(settings(&[("UntiedA", value), ("UntiedB", other)]));
+    deploy("first", "good").output();
+
+    for release in ["second", "third"] {
+        world.fail(PARAMETER, "UPDATE", "never works");
+        deploy(release, "never works").refused("ProvisioningFailed");
+    }
+    world
+        .deploy_with(
+            settings(&[("UntiedA", "fourth"), ("UntiedB", "never works")]),
+            json!({ "stacks": ["UntiedA"] }),
+        )
+        .output();
+
+    run(world.aws.api(), &["rollback", "UntiedA", "--yes"]).shows("deployed");
+    assert_eq!(world.held("UntiedA"), "third");
+}
+
+#[test]
+fn deploys_with_nothing_to_do_complete_a_failed_one_stack_by_stack() {
+    let world = world();
+    let names = ["OneByOneA", "OneByOneB"];
+    let app = |first, second| settings(&[(names[0], first), (names[1], second)]);
+    world.deploy(app("first", "good"));
+    world.fail(PARAMETER, "UPDATE", "given up");
+    world.try_deploy(app("second", "given up")).refused("ProvisioningFailed");
+
+    for name in names {
+        assert_eq!(world.deploy_with(app("second", "good"), json!({ "stacks": [name] })).word(), "unchanged");
+    }
+    world.deploy(app("third", "better"));
+
+    run(world.aws.api(), &["rollback", "OneByOne*", "--yes"]).shows("deployed");
+    assert_eq!(names.map(|name| world.held(name)), ["second", "good"]);
+}
+
+#[test]
+fn after_a_hotfix_that_was_undone_a_rollback_names_the_live_release() {
+    let world = world();
+    let app = |value| settings(&[("Hotfixed", value)]);
+    world.deploy(app("good"));
+    world.deploy(app("bad"));
+    world.fail(PARAMETER, "UPDATE", "the hotfix");
+    world.try_deploy(app("the hotfix")).refused("ProvisioningFailed");
+
+    let said = run(world.aws.api(), &["rollback", "Hotfixed", "--yes"]).shows("is live");
+    assert_eq!(world.held("Hotfixed"), "bad");
+
+    run(world.aws.api(), &command_in(&said, "cdkdctl rollback")).shows("deployed");
+    assert_eq!(world.held("Hotfixed"), "good");
 }

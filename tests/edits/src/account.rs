@@ -195,6 +195,24 @@ impl Account {
         laws::check_password_is_not_stored(&self.aws)
     }
 
+    /// Deletes all records, also those of nested stacks, checks that a deploy is refused, and restores them.
+    pub fn lose_and_restore_records(&self) -> Result<()> {
+        let bucket = self.aws.state_bucket();
+        let stacks = self.stacks()?;
+        for key in self.api().list_objects(bucket, "cdkd/")?.iter().filter(|key| key.ends_with("/state.json"))
+        {
+            self.api().delete_object(bucket, key)?;
+        }
+
+        match self.run(&["deploy", "--yes"]) {
+            Err(output) if output.contains("StateRecordLost: ") => {}
+            Err(output) | Ok(output) => {
+                return Err(format!("a deploy without records was not refused:\n{output}"));
+            }
+        }
+        stacks.iter().try_for_each(|stack| self.run(&["state", "restore", stack, "--yes"]).map(drop))
+    }
+
     pub fn snapshot(&self) -> Result<Snapshot> {
         let picture = Picture::take(self.api(), &self.ignored)?;
         Ok(Snapshot { picture, names: Names::read(self.api(), self.aws.state_bucket())? })

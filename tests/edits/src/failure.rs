@@ -1,11 +1,14 @@
-//! Lets the deploy of a commit fail in some of its stacks, and rolls back what the others have published.
+//! Lets the deploy of a commit fail or hang in some of its stacks, and rolls back what the others have published.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, thread};
 
 use cdkd_test_support::Archive;
-use cdkd_test_support::failures::{add_failing_end, check_has_failed};
+use cdkd_test_support::failures::{
+    add_failing_end, add_hanging_end, check_has_failed, count_hanging_ends, delay_hanging_ends,
+};
 use cdkd_test_support::picture::{items, text};
 use serde_json::Value;
 
@@ -47,12 +50,44 @@ impl FailingStacks {
 
     /// Deploys a commit with a resource at the end of these stacks that AWS refuses.
     pub fn deploy(&self, account: &Account, commit: &Commit, more: &[String]) -> Result<()> {
+        check_has_failed(account.run(&self.prepare(account, commit, more, add_failing_end)?))
+    }
+
+    /// Deploys a commit with a resource at the end of these stacks that hangs, and cancels the deploy when the first one does.
+    pub fn deploy_and_cancel(&self, account: &Account, commit: &Commit, more: &[String]) -> Result<()> {
+        let api = account.api();
+        let arguments = self.prepare(account, commit, more, add_hanging_end)?;
+        delay_hanging_ends(api)?;
+        let earlier = count_hanging_ends(api)?;
+
+        let deployed = thread::scope(|scope| -> Result<_> {
+            let deploy = scope.spawn(|| account.run(&arguments));
+            while !deploy.is_finished() && count_hanging_ends(api)? == earlier {
+                thread::sleep(Duration::from_millis(200));
+            }
+            account.run(&["cancel"])?;
+            Ok(deploy.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })?;
+        match deployed {
+            Err(output) if output.contains("Cancelled: ") => Ok(()),
+            Err(output) | Ok(output) => Err(format!("the deploy was not cancelled:\n{output}")),
+        }
+    }
+
+    /// Writes the assembly of a commit with another end of these stacks, and returns the arguments that deploy it.
+    fn prepare<'a>(
+        &self,
+        account: &Account,
+        commit: &Commit,
+        more: &'a [String],
+        add_end: fn(&mut Value),
+    ) -> Result<Vec<&'a str>> {
         let folder = account.folder().join("failing.out");
         let _earlier = fs::remove_dir_all(&folder);
         let mut assembly = Archive::of_folder(&commit.assembly).map_err(|error| error.to_string())?;
         for path in &self.0 {
             let mut template = read_json(&commit.assembly.join(path))?;
-            add_failing_end(&mut template);
+            add_end(&mut template);
             assembly = assembly.file(&path.to_string_lossy(), template.to_string().into_bytes());
         }
         assembly.unpack(&folder).map_err(|error| error.to_string())?;
@@ -61,7 +96,7 @@ impl FailingStacks {
         let mut arguments = vec!["deploy", "failing.out", "--yes", "--app-name", APP_NAME, "--moves", moves];
         arguments.extend(more.iter().map(String::as_str));
         account.check_out(commit)?;
-        check_has_failed(account.run(&arguments))
+        Ok(arguments)
     }
 }
 

@@ -136,8 +136,8 @@ impl Team {
         Ok(faults)
     }
 
-    /// Lets a commit fail in all stacks that it changes, and then twice in the last ones, so that the others are deployed. Rolls all of
-    /// that back, and returns what is not as before.
+    /// Loses the records. Lets a commit fail and then hang in all stacks that it changes, and fail twice in the last ones, so that the
+    /// others are deployed. Rolls all of that back, and returns what is not as before.
     fn fail_and_roll_back(
         &mut self,
         earlier: &Commit,
@@ -148,11 +148,14 @@ impl Team {
         let api = self.account.api();
         let mut faults = Vec::new();
 
+        self.account.lose_and_restore_records()?;
         let changed = FailingStacks::changed(earlier, commit)?;
         if !changed.is_empty() {
-            changed.deploy(&self.account, commit, arguments)?;
-            faults.extend(restored::check_undo(&self.deployed, &self.account.snapshot()?, commit).err());
-            faults.extend(live::check(api, &self.deployed.names, Some(commit), earlier).err());
+            for deploy in [FailingStacks::deploy, FailingStacks::deploy_and_cancel] {
+                deploy(&changed, &self.account, commit, arguments)?;
+                faults.extend(restored::check_undo(&self.deployed, &self.account.snapshot()?, commit).err());
+                faults.extend(live::check(api, &self.deployed.names, Some(commit), earlier).err());
+            }
         }
 
         for _ in 0..2 {

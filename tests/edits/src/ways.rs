@@ -20,7 +20,7 @@ pub enum Way {
     Watch,
     /// A deploy that an alarm undoes, and then `cdkdctl deploy` on a terminal
     Alarm,
-    /// Deploys that fail, a rollback, and then `cdkdctl deploy` on a terminal
+    /// Lost records, deploys that fail or are cancelled, a rollback, and then `cdkdctl deploy` on a terminal
     Failure,
     /// A release of all stacks and their adoption, and then `cdkdctl deploy` on a terminal
     Adoption,

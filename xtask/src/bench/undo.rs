@@ -42,7 +42,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
     ])
 }
 
-fn input(aws: &LocalAws, stack: &str, more: Value, version: u32) -> Result<Value, String> {
+pub(super) fn input(aws: &LocalAws, stack: &str, more: Value, version: u32) -> Result<Value, String> {
     Ok(json!({ "assembly": App::default().function(stack, &[], more, version, &[]).upload(aws)? }))
 }
 
@@ -78,7 +78,7 @@ fn seconds_until_restored(aws: &LocalAws, stack: &str, old_version: u32) -> Resu
     Ok(seconds)
 }
 
-fn is_updated(aws: &LocalAws, function: &str) -> Result<bool, String> {
+pub(super) fn is_updated(aws: &LocalAws, function: &str) -> Result<bool, String> {
     let path = format!("/2015-03-31/functions/{function}/configuration");
     let response = aws.api().rest("lambda", http::Method::GET, &path, &[], &[])?;
     let configuration: Value = serde_json::from_slice(&response.body).map_err(|error| error.to_string())?;
@@ -94,7 +94,7 @@ fn count_refusals(aws: &LocalAws) -> Result<u64, String> {
         .ok_or_else(|| format!("the emulator does not count the refusals: {faults}"))
 }
 
-fn wait_until(is_reached: impl Fn() -> Result<bool, String>) -> Result<(), String> {
+pub(super) fn wait_until(is_reached: impl Fn() -> Result<bool, String>) -> Result<(), String> {
     let began = Instant::now();
 
     while !is_reached()? {

@@ -1,0 +1,215 @@
+//! `cdkdctl cancel` ends a deploy that hangs, and no restore waits for the call that hangs.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cdkd_e2e::{
+    App, Handler, PATIENCE, QUEUE, Stack, World, respond, setting, success, world, world_of_cloud_control,
+};
+use serde_json::{Value, json};
+
+use crate::approval::on_terminal;
+use crate::command::{command_in, folder, run, text};
+use crate::locks::{in_line, lock, lock_key};
+
+#[track_caller]
+pub(crate) fn wait_until(what: &str, is_true: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_true() {
+        assert!(began.elapsed() < PATIENCE, "it has not happened that {what}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Returns a handler that never answers a request with the property `Release: bad`.
+pub(crate) fn crashing_handler(world: &World, name: &str) -> Handler {
+    Handler::new(world, name, |event| {
+        (event["ResourceProperties"]["Release"] != "bad").then(|| success(event, "seeded", &json!({})))
+    })
+}
+
+fn seed(handler: &Handler, release: &str) -> Value {
+    json!({ "Type": "Custom::Seed", "DependsOn": "P", "Properties": { "ServiceToken": handler.token, "Release": release } })
+}
+
+/// Returns a stack `Api` that is deployed at once, and a stack `Data` whose custom resource comes after its setting.
+pub(crate) fn release(name: &str, handler: &Handler, release: &str) -> App {
+    App::from([
+        Stack::with(&format!("{name}Api"), &json!({ "P": setting(&json!(release)) })),
+        Stack::with(
+            &format!("{name}Data"),
+            &json!({ "P": setting(&json!(release)), "Seed": seed(handler, release) }),
+        ),
+    ])
+}
+
+pub(crate) fn live(world: &World, name: &str) -> [String; 2] {
+    ["Api", "Data"].map(|stack| world.held(&format!("{name}{stack}")))
+}
+
+/// Deploys a good release, and starts a bad one. Returns its execution once it hangs, and its other stack is through.
+pub(crate) fn hang(world: &World, name: &str, handler: &Handler) -> String {
+    world.deploy(release(name, handler, "good"));
+    let execution = world.start_deploy(release(name, handler, "bad"), json!({}));
+
+    handler.wait(2);
+    wait_until("the other stack is through", || {
+        world.held(&format!("{name}Api")) == "bad" && has_ended(world, &execution, &format!("{name}Api"))
+    });
+    execution
+}
+
+fn has_ended(world: &World, execution: &str, stack: &str) -> bool {
+    let key = format!("runs/{}/{stack}/us-east-1/ended.json", execution.rsplit(':').next().unwrap());
+    world.aws.api().get_object(world.aws.runs_bucket(), &key).unwrap().is_some()
+}
+
+/// Starts a command, and returns once its progress has had a line with each of these texts.
+fn start_until(world: &World, arguments: &[&str], parts: &[&str]) -> Child {
+    let mut command = world.aws.api().cdkdctl().unwrap();
+    let mut child = command.args(arguments).stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+
+    let mut missing = parts.to_vec();
+    let mut lines = BufReader::new(child.stderr.as_mut().unwrap()).lines();
+    while !missing.is_empty() {
+        let line = lines.next().unwrap_or_else(|| panic!("the command has not said {missing:?}")).unwrap();
+        missing.retain(|part| !line.contains(part));
+    }
+    child
+}
+
+fn signal(mut child: Child, signal: &str) {
+    assert!(Command::new("kill").args([signal, &child.id().to_string()]).status().unwrap().success());
+    assert!(!child.wait().unwrap().success());
+}
+
+#[test]
+fn a_silent_handler_is_given_up_and_the_printed_rollback_undoes_the_rest() {
+    let world = world();
+    let api = world.aws.api();
+    let handler = crashing_handler(&world, "cancel-silent");
+    let execution = hang(&world, "Silent", &handler);
+
+    // An onlooker that is ended leaves the run alone.
+    let onlooker = start_until(&world, &["logs"], &["SilentApi  is live", "waits for its handler until"]);
+    signal(onlooker, "-TERM");
+
+    let said = run(api, &["cancel", "SilentData"]).shows("SilentData us-east-1: rolled back");
+    assert_eq!(api.wait(&execution).unwrap().cause_json()["code"], "Cancelled");
+    assert_eq!(live(&world, "Silent"), ["bad", "good"]);
+    let releases: Vec<Value> =
+        handler.seen().iter().map(|event| event["ResourceProperties"]["Release"].clone()).collect();
+    assert_eq!(releases, ["good", "bad", "good"]);
+
+    // A late answer changes nothing.
+    let ignored = &handler.seen()[1];
+    respond(ignored, &success(ignored, "another", &json!({})));
+    run(api, &command_in(&said, "cdkdctl rollback")).shows("SilentApi us-east-1: deployed");
+    assert_eq!(live(&world, "Silent"), ["good", "good"]);
+    assert_eq!(world.deploy(release("Silent", &handler, "good")).word(), "unchanged");
+    run(api, &["cancel"]).refuses("no deploy or destroy is in progress");
+}
+
+#[test]
+fn a_terminal_offers_the_rollback() {
+    let world = world();
+    let handler = crashing_handler(&world, "cancel-offer");
+    let execution = hang(&world, "Offered", &handler);
+
+    let (has_succeeded, screen) = on_terminal(&world, &["cancel", &execution], "y\n");
+    assert!(has_succeeded, "{screen}");
+    assert_eq!(live(&world, "Offered"), ["good", "good"]);
+}
+
+#[test]
+fn a_rollback_after_a_stop_does_not_wait_for_the_dead_call() {
+    let world = world();
+    let handler = crashing_handler(&world, "cancel-stopped");
+    let execution = hang(&world, "Stopped", &handler);
+
+    world.aws.api().stop_execution(&execution).unwrap();
+    run(world.aws.api(), &["rollback", "Stopped*", "--yes", "--wait-in-line", "60"]).shows("deployed");
+    assert_eq!(live(&world, "Stopped"), ["good", "good"]);
+    assert_eq!(handler.seen().last().unwrap()["ResourceProperties"]["Release"], "good");
+}
+
+#[test]
+fn cloud_control_is_asked_to_cancel_a_slow_update() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let stack = |release: &str, seconds: u32| {
+        let queue =
+            json!({ "Type": QUEUE, "DependsOn": "P", "Properties": { "VisibilityTimeout": seconds } });
+        let later =
+            json!({ "Type": QUEUE, "DependsOn": "Q", "Properties": { "VisibilityTimeout": seconds } });
+        Stack::with("CancelSlow", &json!({ "P": setting(&json!(release)), "Q": queue, "Later": later }))
+    };
+    world.deploy(stack("good", 30));
+    let slow = "CancelSlow-Q-";
+    world.fault(&json!({ "type": QUEUE, "operation": "UPDATE", "match": slow, "mode": "delay", "delay": 3000, "times": 1 }));
+
+    let mark = world.mark();
+    world.start_deploy(stack("bad", 60), json!({ "options": { "rollback": false } }));
+    wait_until("the update has begun", || world.hits(slow) > 0);
+    let result = run(api, &["cancel", "--json"]).shows("rolledBack");
+
+    assert_eq!(serde_json::from_str::<Value>(&result).unwrap()["rollback"], Value::Null);
+    assert_eq!(world.held("CancelSlow"), "good");
+    assert_eq!(api.queue(&world.physical_id("CancelSlow", "Q")).unwrap().unwrap()["VisibilityTimeout"], "30");
+    assert!(!world.mutations(mark).iter().any(|call| call.contains("Later")), "nothing more is started");
+    assert_eq!(world.deploy(stack("good", 30)).word(), "unchanged");
+}
+
+#[test]
+fn what_a_late_create_has_made_is_named() {
+    let world = world();
+    let handler = crashing_handler(&world, "cancel-late");
+    let without = Stack::with("CancelLate", &json!({ "P": setting(&json!("good")) }));
+    let with = |release| {
+        Stack::with("CancelLate", &json!({ "P": setting(&json!(release)), "Seed": seed(&handler, release) }))
+    };
+    world.deploy(without);
+
+    world.start_deploy(with("bad"), json!({}));
+    handler.wait(1);
+    run(world.aws.api(), &["cancel"]).shows("the handler of `Seed` has not answered");
+    assert_eq!(world.held("CancelLate"), "good");
+
+    let late = &handler.seen()[0];
+    respond(late, &success(late, "made-too-late", &json!({})));
+    let next = world.deploy(with("mended"));
+    assert!(
+        world.result(&next).to_string().contains("has created `made-too-late`"),
+        "{}",
+        world.result(&next)
+    );
+}
+
+#[test]
+fn a_run_that_is_cancelled_in_line_leaves_it() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |value: &str| App::from(Stack::with("CancelLine", &json!({ "P": setting(&json!(value)) })));
+    world.deploy(app("before"));
+    lock(&world, "CancelLine", None, "");
+
+    let waiting = folder(&world, "cancelled-in-line", &app("nobody wants this"));
+    let job =
+        || start_until(&world, &["deploy", text(&waiting), "--wait-in-line", "600"], &["waiting in line"]);
+    for by_runner in ["-INT", "-TERM"] {
+        signal(job(), by_runner);
+        wait_until("the line is empty", || in_line(&world).is_empty());
+    }
+
+    let mut job = job();
+    run(api, &["cancel", "CancelLine"]).shows("has changed nothing");
+    assert!(!job.wait().unwrap().success());
+
+    api.delete_object(world.aws.state_bucket(), &lock_key("CancelLine")).unwrap();
+    wait_until("the line is empty", || in_line(&world).is_empty());
+    assert_eq!(world.deploy(app("before")).word(), "unchanged");
+}

@@ -1,0 +1,146 @@
+//! A record that somebody has deleted or overwritten costs no data. The tests ask SQS whether the queues are the same.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, Handler, QUEUE, Stack, World, consumer, producer, world};
+use cdkd_test_support::Options;
+use serde_json::json;
+
+use crate::command::{command_in, folder, run, text};
+use crate::moves::{auto, fill};
+
+pub(crate) fn record_key(stack: &str) -> String {
+    format!("cdkd/{stack}/us-east-1/state.json")
+}
+
+fn stored(world: &World, stack: &str) -> Vec<u8> {
+    world.aws.api().get_object(world.aws.state_bucket(), &record_key(stack)).unwrap().unwrap()
+}
+
+fn overwrite(world: &World, stack: &str, record: &[u8]) {
+    world.aws.api().put_object(world.aws.state_bucket(), &record_key(stack), record).unwrap();
+}
+
+pub(crate) fn delete_record(world: &World, stack: &str) {
+    world.aws.api().delete_object(world.aws.state_bucket(), &record_key(stack)).unwrap();
+}
+
+/// Expects a deploy to be refused before any change, and runs the command in its hint.
+#[track_caller]
+fn refuse_and_restore(world: &World, app: &App, code: &str) {
+    let api = world.aws.api();
+    let app = folder(world, "with-lost-record", app);
+    let mark = world.mark();
+
+    run(api, &["plan", text(&app)]).refuses(code);
+    let refusal = run(api, &["deploy", text(&app), "--yes"]).refuses(code);
+    assert_eq!(world.mutations(mark), [""; 0]);
+
+    let mut restore = command_in(&refusal, "cdkdctl state restore");
+    run(api, &restore).refuses("NotConfirmed");
+    restore.push("--yes");
+    run(api, &restore).shows("is restored");
+}
+
+#[test]
+fn a_missing_record_is_no_new_stack() {
+    let world = world();
+    let api = world.aws.api();
+    let app = App::from([producer("LostP", &["lost-x"]), consumer("LostC", &["lost-x"])]);
+    world.deploy(app.clone());
+    let queue = world.physical_id("LostP", "Q");
+    let check_has_data = fill(&world, &queue);
+
+    delete_record(&world, "LostP");
+    run(api, &["status"]).shows("the state record of LostP (us-east-1) is missing");
+    assert!(run(api, &["doctor"]).result.contains("!!  the state record of LostP (us-east-1) is missing"));
+    refuse_and_restore(&world, &app, "StateRecordLost");
+
+    assert_eq!(world.deploy(app).word(), "unchanged");
+    assert_eq!(world.queues("LostP"), 1);
+    check_has_data();
+    run(api, &["state", "restore", "LostP"]).shows("nothing is restored");
+}
+
+#[test]
+fn a_version_from_before_a_move_deletes_nothing() {
+    let world = world();
+    let queue = json!({ "Type": QUEUE, "Properties": { "DelaySeconds": 0, "VisibilityTimeout": 77 } });
+    let other = json!({ "Type": QUEUE });
+    world.deploy([
+        Stack::with("OlderA", &json!({ "Q": queue, "Other": other })),
+        Stack::with("OlderB", &json!({ "Other": other })),
+    ]);
+    let url = world.physical_id("OlderA", "Q");
+    let before_move = stored(&world, "OlderA");
+
+    let moved = App::from([
+        Stack::with("OlderA", &json!({ "Other": other })),
+        Stack::with("OlderB", &json!({ "Q": queue, "Other": other })),
+    ]);
+    world.deploy_with(moved.clone(), auto()).output();
+    assert_eq!(world.physical_id("OlderB", "Q"), url);
+
+    overwrite(&world, "OlderA", &before_move);
+    refuse_and_restore(&world, &moved, "StateRecordLost");
+    assert_eq!(world.deploy(moved.clone()).word(), "unchanged");
+
+    // Even an accepted record gives up what the other stack has.
+    overwrite(&world, "OlderA", &before_move);
+    run(world.aws.api(), &["state", "restore", "OlderA", "--accept", "--yes"]).shows("is accepted");
+    world.deploy(moved);
+    assert!(world.queue_lives(&url));
+}
+
+#[test]
+fn the_record_of_another_stack_and_a_damaged_one_are_refused() {
+    let world = world();
+    world.deploy([producer("CopiedProd", &[]), producer("CopiedDev", &[])]);
+    let dev = App::from(producer("CopiedDev", &[]));
+
+    overwrite(&world, "CopiedDev", &stored(&world, "CopiedProd"));
+    world.try_destroy(&["CopiedDev"]).refused("StateRecordLost");
+    refuse_and_restore(&world, &dev, "StateRecordLost");
+
+    overwrite(&world, "CopiedDev", b"{\"version\": 9, \"resou");
+    refuse_and_restore(&world, &dev, "InvalidState");
+
+    assert_eq!(world.deploy(dev).word(), "unchanged");
+    assert_eq!(["CopiedProd", "CopiedDev"].map(|stack| world.queues(stack)), [1, 1]);
+}
+
+#[test]
+fn a_consumer_without_its_record_keeps_its_producer_until_the_loss_is_accepted() {
+    let world = world();
+    world.deploy([producer("KeptP", &["kept-x"]), consumer("KeptC", &["kept-x"])]);
+    let queue = world.physical_id("KeptP", "Q");
+
+    delete_record(&world, "KeptC");
+    run(world.aws.api(), &["destroy", "KeptP", "--yes"]).refuses("KeptC (us-east-1) imports `kept-x`");
+    assert!(world.queue_lives(&queue));
+    let refusal = run(world.aws.api(), &["destroy", "KeptC", "--yes"]).refuses("StateRecordLost");
+
+    let accept = [command_in(&refusal, "cdkdctl state restore"), vec!["--accept", "--yes"]].concat();
+    run(world.aws.api(), &accept).shows("is accepted");
+    world.destroy("KeptP");
+
+    // Neither a forgotten nor a destroyed stack is lost.
+    world.deploy([producer("KeptP", &["kept-x"]), consumer("KeptC", &["kept-x"])]);
+}
+
+#[test]
+fn the_delete_of_a_record_sends_a_notice() {
+    let mut world = World::start(Options::default());
+    let topic = Handler::new(&world, "lost-notices", |_| None);
+    world.aws.install(&Options::default().parameter("NoticeTopic", &topic.token)).unwrap();
+    world.deploy([producer("NoticedGone", &[]), producer("NoticedLost", &[])]);
+    world.destroy("NoticedGone");
+    topic.wait(2);
+
+    delete_record(&world, "NoticedLost");
+    topic.wait(3);
+    let notices: Vec<String> = topic.seen().iter().map(ToString::to_string).collect();
+    let about_records: Vec<&String> =
+        notices.iter().filter(|notice| notice.contains("state restore")).collect();
+    assert!(matches!(about_records.as_slice(), [only] if only.contains("NoticedLost")), "{notices:?}");
+}
