@@ -1,6 +1,6 @@
 //! A rollback returns to what a complete deploy has left, however many attempts have followed.
 
-use cdkd_e2e::{App, PARAMETER, Stack, World, read, setting, world};
+use cdkd_e2e::{App, PARAMETER, Stack, World, import, producer, read, setting, world};
 use cdkd_test_support::Json;
 use serde_json::json;
 
@@ -141,20 +141,21 @@ fn the_hint_of_status_undoes_the_failed_deploy_and_not_a_later_one() {
 #[test]
 fn the_failures_of_an_unrelated_stack_do_not_count_for_a_named_one() {
     let world = world();
-    let deploy =
-        |value: &str, other: &str| world.try_deploy(settings(&[("UntiedA", value), ("UntiedB", other)]));
+    let app = |own: &str, other: &str| {
+        let stack = |name, value: &str| {
+            Stack::with(name, &json!({ "P": setting(&json!(value)), "Shared": setting(&import("untied-x")) }))
+                .after(&["UntiedShared"])
+        };
+        App::from([producer("UntiedShared", &["untied-x"]), stack("UntiedA", own), stack("UntiedB", other)])
+    };
+    let deploy = |own: &str, other: &str| world.try_deploy(app(own, other));
     deploy("first", "good").output();
 
     for release in ["second", "third"] {
         world.fail(PARAMETER, "UPDATE", "never works");
         deploy(release, "never works").refused("ProvisioningFailed");
     }
-    world
-        .deploy_with(
-            settings(&[("UntiedA", "fourth"), ("UntiedB", "never works")]),
-            json!({ "stacks": ["UntiedA"] }),
-        )
-        .output();
+    world.deploy_with(app("fourth", "never works"), json!({ "stacks": ["UntiedA"] })).output();
 
     run(world.aws.api(), &["rollback", "UntiedA", "--yes"]).shows("deployed");
     assert_eq!(world.held("UntiedA"), "third");

@@ -272,23 +272,28 @@ impl<'l> Attempts<'l> {
     }
 }
 
-/// Returns the named stacks of a run, and those that need them or that they need, also through others.
+/// Returns the named stacks of a run, and those that need them or that they need, also through others. A shared producer ties nothing.
 fn tied_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<RecordKey> {
     if named.patterns.is_empty() {
         return summary.keys();
     }
 
     let order = summary.order();
-    let mut tied: BTreeSet<RecordKey> = summary.keys().into_iter().filter(|key| named.have(key)).collect();
+    let mut producers: BTreeSet<RecordKey> =
+        summary.keys().into_iter().filter(|key| named.have(key)).collect();
+    let mut consumers = producers.clone();
     loop {
-        let known = tied.len();
+        let known = producers.len() + consumers.len();
         for (stack, needs) in &order {
-            if tied.contains(stack) || !needs.is_disjoint(&tied) {
-                tied.extend(needs.iter().chain([stack]).cloned());
+            if producers.contains(stack) {
+                producers.extend(needs.iter().cloned());
+            }
+            if !needs.is_disjoint(&consumers) {
+                consumers.insert(stack.clone());
             }
         }
-        if tied.len() == known {
-            return tied;
+        if producers.len() + consumers.len() == known {
+            return &producers | &consumers;
         }
     }
 }
