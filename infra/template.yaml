@@ -1703,7 +1703,7 @@ Resources:
                   - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               - Sid: Documents
                 Effect: Allow
-                Action: [s3:GetObject, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
+                Action: [s3:GetObject, s3:GetObjectVersion, s3:PutObject, s3:DeleteObject, s3:DeleteObjectVersion]
                 Resource:
                   - !Sub
                     - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*

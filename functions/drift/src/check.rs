@@ -127,6 +127,7 @@ impl Checker<'_> {
         let records = self.invocation.state.records();
         let earlier_lock = records.read_lock(self.key).await?;
         let tree = records.tree(self.key, &[]).await?;
+        self.invocation.state.lost_records().check(self.key, &tree, None).await?;
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
         let (resources, not_compared) = resources(&record, self.account(), &self.key.region);

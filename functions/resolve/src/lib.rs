@@ -19,6 +19,7 @@ mod check;
 mod dry_run;
 mod early;
 mod intent;
+mod lost_sources;
 mod masked;
 mod moves;
 mod outdated;

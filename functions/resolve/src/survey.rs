@@ -21,7 +21,7 @@ use cdkd_core::state::lock::Lock;
 use cdkd_core::{Error, Kind, Result};
 
 use crate::predictions::predict;
-use crate::{each, read};
+use crate::{each, lost_sources, read};
 
 /// Owns what was read of the account, which an [`ExternalState`] borrows.
 #[derive(Default)]
@@ -55,6 +55,8 @@ impl<'v> Survey<'v> {
         plan: &RunPlan<'_>,
         timing: Timing,
     ) -> Result<Self> {
+        Box::pin(lost_sources::refuse(invocation, plan)).await?;
+
         let required = plan.required_reads(timing);
         let mut survey = Self::default();
 

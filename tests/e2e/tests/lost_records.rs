@@ -2,11 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Handler, QUEUE, Stack, World, consumer, producer, world};
+use cdkd_e2e::{App, Handler, QUEUE, Stack, World, consumer, producer, producer_of, respond, success, world};
 use cdkd_test_support::Options;
 use serde_json::json;
 
+use crate::cancel::{crashing_handler, hang, release};
 use crate::command::{command_in, folder, run, text};
+use crate::locks::lock_key;
 use crate::moves::{auto, fill};
 
 pub(crate) fn record_key(stack: &str) -> String {
@@ -105,6 +107,9 @@ fn the_record_of_another_stack_and_a_damaged_one_are_refused() {
     overwrite(&world, "CopiedDev", b"{\"version\": 9, \"resou");
     refuse_and_restore(&world, &dev, "InvalidState");
 
+    run(world.aws.api(), &["scrub", "CopiedDev"])
+        .refuses("`cdkd/CopiedDev/us-east-1/state.json` is not a record");
+
     assert_eq!(world.deploy(dev).word(), "unchanged");
     assert_eq!(["CopiedProd", "CopiedDev"].map(|stack| world.queues(stack)), [1, 1]);
 }
@@ -129,7 +134,86 @@ fn a_consumer_without_its_record_keeps_its_producer_until_the_loss_is_accepted()
 }
 
 #[test]
-fn the_delete_of_a_record_sends_a_notice() {
+fn a_record_that_is_deleted_during_a_run_is_not_rebuilt_from_its_changes() {
+    let world = world();
+    let handler = crashing_handler(&world, "lost-during");
+    let execution = hang(&world, "During", &handler);
+    let before = world.physical_id("DuringData", "P");
+
+    delete_record(&world, "DuringData");
+    let call = &handler.seen()[1];
+    respond(call, &success(call, "seeded", &json!({})));
+    assert!(!world.aws.api().wait(&execution).unwrap().succeeded());
+
+    let app = release("During", &handler, "mended");
+    refuse_and_restore(&world, &app, "StateRecordLost");
+    world.deploy(app);
+    assert_eq!(world.parameters("DuringData"), [before]);
+}
+
+#[test]
+fn only_the_lock_of_a_removal_explains_a_missing_record() {
+    let world = world();
+    let api = world.aws.api();
+    let app = App::from(producer("ByTool", &[]));
+    let delete_under_lock = |operation: &str| {
+        let lock = json!({ "owner": "a laptop", "expiresAt": 1, "operation": operation }).to_string();
+        api.put_object(world.aws.state_bucket(), &lock_key("ByTool"), lock.as_bytes()).unwrap();
+        delete_record(&world, "ByTool");
+        api.delete_object(world.aws.state_bucket(), &lock_key("ByTool")).unwrap();
+    };
+    world.deploy(app.clone());
+
+    delete_under_lock("deploy");
+    refuse_and_restore(&world, &app, "StateRecordLost");
+
+    // The first run afterwards removes the locks of the tool.
+    delete_under_lock("destroy");
+    world.try_deploy(consumer("ByTool", &["of-nobody"])).refused("ExportNotFound");
+    world.deploy(app);
+}
+
+#[test]
+fn no_run_takes_resources_or_values_from_a_stack_whose_record_is_lost() {
+    let world = world();
+    let api = world.aws.api();
+    let source = |seconds: u32| {
+        producer_of("SourceOld", &["source-x"], &json!({ "VisibilityTimeout": seconds }), &json!({}))
+    };
+    world.deploy(source(30));
+    let older = stored(&world, "SourceOld");
+    world.deploy(source(40));
+    let url = world.physical_id("SourceOld", "Q");
+
+    // Only its time shows that somebody has copied a version.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    overwrite(&world, "SourceOld", &older);
+    let reader = folder(&world, "reads-older", &consumer("SourceReader", &["source-x"]).into());
+    run(api, &["deploy", text(&reader)]).refuses("is older than the one that cdkd has written last");
+    let drift = run(api, &["drift", "SourceOld"]).result;
+    assert!(drift.contains("is older than the one"), "{drift}");
+
+    delete_record(&world, "SourceOld");
+    let renamed = || {
+        Stack::with(
+            "SourceNew",
+            &json!({ "Q": { "Type": QUEUE, "Properties": { "VisibilityTimeout": 40 } } }),
+        )
+    };
+    let moves =
+        json!({ "moveResources": { "environments": [{ "resources": { "SourceOld.Q": "SourceNew.Q" } }] } });
+    world.deploy_with(renamed(), moves).refused("StateRecordLost");
+    assert_eq!(world.queues("SourceNew"), 0);
+
+    // The restored stack does not get back what another has imported meanwhile.
+    world.deploy_with(renamed(), json!({ "adopt": { "SourceNew": { "Q": url } } })).output();
+    run(api, &["state", "restore", "SourceOld", "--yes"]).shows("is restored");
+    world.destroy("SourceOld");
+    assert!(world.queue_lives(&url));
+}
+
+#[test]
+fn notices_name_a_deleted_record_and_the_stacks_of_a_stopped_run() {
     let mut world = World::start(Options::default());
     let topic = Handler::new(&world, "lost-notices", |_| None);
     world.aws.install(&Options::default().parameter("NoticeTopic", &topic.token)).unwrap();
@@ -143,4 +227,10 @@ fn the_delete_of_a_record_sends_a_notice() {
     let about_records: Vec<&String> =
         notices.iter().filter(|notice| notice.contains("state restore")).collect();
     assert!(matches!(about_records.as_slice(), [only] if only.contains("NoticedLost")), "{notices:?}");
+
+    let handler = crashing_handler(&world, "noticed-stop");
+    world.aws.api().stop_execution(&hang(&world, "NoticedStop", &handler)).unwrap();
+    topic.wait(5);
+    let notice = topic.seen()[4].to_string();
+    assert!(notice.contains("ABORTED") && notice.contains("NoticedStopData"), "{notice}");
 }

@@ -73,6 +73,10 @@ fn an_installation_goes_on_from_the_copy_of_its_state() {
     api.put_object("state-copy", "cdkd/CopyP/us-east-1/lock.json", b"{}").unwrap();
     api.empty_bucket(&lost).unwrap();
     api.delete_bucket(&lost).unwrap();
+    for refusal in [run(&api, &["status"]).refuses("twin"), run(&api, &["rollback", "CopyP"]).refuses("twin")]
+    {
+        assert!(refusal.contains("hint: if the state bucket was deleted, go on from its copy"), "{refusal}");
+    }
 
     for key in
         api.list_objects("state-copy", "cdkd/").unwrap().iter().filter(|key| key.ends_with("/lock.json"))

@@ -224,12 +224,16 @@ pub(crate) async fn close_unfinished(
     };
 
     // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
-    let held = StackRef { nonce: Some(nonce), ..stack.clone() };
+    let held = StackRef { nonce: Some(nonce.clone()), ..stack.clone() };
     let kept =
         Session::work_and_close(invocation, run, &held, async |session| save(session, stack, keep).await);
     match kept.await {
         // Another run holds the lock by now.
         Err(error) if error.code() == Code::LockLostError => Ok(()),
+        // The journal stays, and the run after the restore puts it on record.
+        Err(error) if error.code() == Code::StateRecordLost => {
+            unlock_stack(invocation, &key, &run.execution, &nonce).await
+        }
         other => other,
     }
 }
@@ -238,12 +242,12 @@ pub(crate) async fn close_unfinished(
 async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     let left = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
-        Keep::Journal => return session.record().await?.save().await.map(drop),
+        Keep::Journal => return session.record_of_any_run().await?.save().await.map(drop),
         Keep::JournalWithoutClaims => None,
         Keep::Attempt(left) => Some(left),
     };
 
-    let mut records = session.record().await?;
+    let mut records = session.record_of_any_run().await?;
     let nested = remove_empty_nested(&records.record, &session.found.open);
     session.change(&mut records, nested).await?;
 

@@ -81,7 +81,10 @@ async fn plan(
     accept: bool,
 ) -> Result<Vec<(LostRecord, Restoration)>> {
     let lost = invocation.state.lost_records().of_stack(root).await?;
-    let of_others = if accept { in_other_stacks(invocation, root, &lost).await? } else { Vec::new() };
+    let meant = lost
+        .iter()
+        .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
+    let of_others = in_other_stacks(invocation, root, meant.collect(), accept).await?;
     let is_in_other_stack = |state: &ResourceState| of_others.iter().any(|other| is_same(other, state));
 
     let mut planned = Vec::new();
@@ -89,24 +92,25 @@ async fn plan(
         let restoration = if accept {
             Restoration::of_present(&lost, is_in_other_stack)
         } else {
-            Restoration::of_last_version(&lost)
+            Restoration::of_last_version(&lost, is_in_other_stack)
         };
         planned.push((lost, restoration?));
     }
     Ok(planned)
 }
 
-/// Returns those resources of the present records that another stack of the region has too.
+/// Returns those resources of these records that another stack of the region has too. Without `counts_lost`, records are left out
+/// that are lost themselves, because several may be, and each has to be restorable.
 async fn in_other_stacks(
     invocation: &Invocation,
     root: &RecordKey,
-    lost: &[LostRecord],
+    records: Vec<&Record>,
+    counts_lost: bool,
 ) -> Result<Vec<ResourceState>> {
     let states = |record| Record::resource_states(record).chain(Record::pending_resources(record));
     // Handlers may give the custom resources of several stacks the same physical id.
-    let own: Vec<&ResourceState> = lost
-        .iter()
-        .filter_map(LostRecord::current_record)
+    let own: Vec<&ResourceState> = records
+        .into_iter()
         .flat_map(states)
         .map(|(_, state)| state)
         .filter(|state| !schema::is_custom(state.type_name()))
@@ -121,14 +125,30 @@ async fn in_other_stacks(
 
     let mut shared = Vec::new();
     for keys in others.chunks(IN_MEMORY) {
-        for (_, record) in invocation.state.other_records().read_all(keys.to_vec()).await {
-            let record = record?;
-            let is_shared =
-                |state: &&&ResourceState| record.resource_states().any(|(_, other)| is_same(other, state));
-            shared.extend(own.iter().filter(is_shared).map(|state| (*state).clone()));
+        for (key, record) in invocation.state.other_records().read_all(keys.to_vec()).await {
+            let record = match record {
+                Err(error)
+                    if !counts_lost
+                        && [Code::InvalidState, Code::UnsupportedStateVersion].contains(&error.code()) =>
+                {
+                    continue;
+                }
+                record => record?,
+            };
+            let has_any =
+                |state: &&ResourceState| record.resource_states().any(|(_, other)| is_same(other, state));
+            if !own.iter().any(has_any) || !counts_lost && is_lost(invocation, &key).await? {
+                continue;
+            }
+
+            shared.extend(own.iter().copied().filter(has_any).cloned());
         }
     }
     Ok(shared)
+}
+
+async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
+    Ok(invocation.state.lost_records().of_stack(&lock_of(key)).await?.iter().any(|lost| lost.key == *key))
 }
 
 /// Writes the records, those of nested stacks first.

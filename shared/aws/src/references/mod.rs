@@ -520,15 +520,22 @@ impl<'a> View<'a> {
         let missing: BTreeSet<RecordKey> =
             keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
         let read = self.invocation.state.other_records().load(missing.into_iter().collect()).await;
-        self.records.borrow_mut().extend(read.into_iter().map(|(key, read)| (key, Rc::new(read))));
+        for (key, read) in read {
+            self.remember(key, read).await;
+        }
     }
 
     async fn record(&self, key: &RecordKey) -> Read {
         if let Some(known) = self.records.borrow().get(key) {
             return Rc::clone(known);
         }
-        let read = Rc::new(self.invocation.state.other_records().read(key).await);
-        self.records.borrow_mut().insert(key.clone(), Rc::clone(&read));
+        self.remember(key.clone(), self.invocation.state.other_records().read(key).await).await
+    }
+
+    /// An older record may name resources that its stack has given up, so it gives no values.
+    async fn remember(&self, key: RecordKey, read: Result<Option<Loaded>>) -> Read {
+        let read = Rc::new(Box::pin(self.invocation.state.lost_records().unless_replaced(&key, read)).await);
+        self.records.borrow_mut().insert(key, Rc::clone(&read));
         read
     }
 

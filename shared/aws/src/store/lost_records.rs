@@ -6,7 +6,7 @@ use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::revision::log::listed_folder;
-use cdkd_core::revision::lost::{self, Evidence, LostRecord, StoredVersion, Traces, Versions};
+use cdkd_core::revision::lost::{self, Evidence, Loss, LostRecord, StoredVersion, Traces, Versions};
 use cdkd_core::revision::restore::Restoration;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::Record;
@@ -16,7 +16,7 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::settings;
 use crate::store::estate::Estate;
-use crate::store::records::RecordTree;
+use crate::store::records::{Loaded, RecordTree};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};
 use crate::tasks::{UNLIMITED, try_concurrently};
@@ -151,6 +151,37 @@ impl<'a> LostRecords<'a> {
         Err(Error::new(Code::StateConflict, message).hint("run the command again"))
     }
 
+    /// Accepts the absence of a record that the command line tool has deleted. Only its locks tell that, and they are gone once the
+    /// caller unlocks the stack.
+    pub(crate) async fn note_removal_by_tool(self, key: &RecordKey) -> Result<()> {
+        if !self.versions(key).await?.is_removed_by_tool() {
+            return Ok(());
+        }
+
+        let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
+        self.replace(&removed, &Restoration::of_present(&removed, |_| false)?).await
+    }
+
+    /// Turns a record that was just read into an error if it has taken the place of the one that cdkd has written last.
+    pub(crate) async fn unless_replaced(
+        self,
+        key: &RecordKey,
+        read: Result<Option<Loaded>>,
+    ) -> Result<Option<Loaded>> {
+        if !read.as_ref().is_ok_and(|found| found.as_ref().is_some_and(|loaded| loaded.is_doubtful)) {
+            return read;
+        }
+
+        match self.versions(key).await {
+            Ok(versions) => {
+                lost::examine(key, versions, Evidence::None).map_or(read, |lost| Err(lost.to_error()))
+            }
+            // The functions that only select stacks may not list versions.
+            Err(error) if error.code() == Code::BucketUnavailable => read,
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the regions in which runs have left something of the stacks of a name.
     pub async fn regions_with_traces(self, name: &StackName) -> Result<BTreeSet<Region>> {
         let folder = format!("{}{name}/", listed_folder(&self.state.settings.prefix));
@@ -186,8 +217,8 @@ impl<'a> LostRecords<'a> {
         // The lock comes before the record in the listing, so the first page has the latest versions of both.
         let folder = format!("{}/{}/{}/", settings.prefix, key.stack, key.region);
         let page = store.list_versions(bucket, &folder, None).await?;
-        let listed: Vec<StoredObject> =
-            page.versions.into_iter().filter(|object| object.key == place).collect();
+        let of_key = |key: &str| page.versions.iter().filter(|object| object.key == key).cloned().collect();
+        let listed: Vec<StoredObject> = of_key(&place);
         let current = listed.iter().find(|object| object.current);
         let earlier = listed.iter().filter(|object| !object.current);
 
@@ -208,13 +239,28 @@ impl<'a> LostRecords<'a> {
             return Err(Error::new(Code::ServiceUnavailable, message).hint("try it again"));
         }
 
+        let locks: Vec<StoredObject> = if current.is_none() { of_key(&lock) } else { Vec::new() };
         Ok(Versions {
             current: current_version.flatten(),
             earlier: versions.flatten().collect(),
             is_repeated: current
                 .is_some_and(|current| earlier.clone().any(|object| object.etag == current.etag)),
-            has_tool_unlocked: page.markers.iter().any(|((marked, _), _)| *marked == lock),
+            removal_began_at: self.removal_began_at(&locks).await?,
         })
+    }
+
+    /// Takes the versions of a lock, the newest first.
+    async fn removal_began_at(self, locks: &[StoredObject]) -> Result<Option<Timestamp>> {
+        let bucket = &self.state.settings.state_bucket;
+
+        for lock in locks.iter().filter(|lock| !lock.current).take(VERSIONS_READ) {
+            let version = lock.version.as_deref().unwrap_or_default();
+            let found = self.state.aws.store.get_listed(bucket, &lock.key, version).await?;
+            if found.is_some_and(|object| lost::is_lock_for_removal(&object.body)) {
+                return Ok(Some(lock.modified));
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -28,8 +28,10 @@ use futures::StreamExt as _;
 use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
 
+use cdkd_core::address::StackPath;
 pub use cdkd_core::protocol::lock::Taken;
 pub(crate) use cdkd_core::run::Run;
+use cdkd_core::run::RunOperation;
 
 use crate::store::entering::{self, Inside};
 use crate::store::journal::Writer;
@@ -90,6 +92,8 @@ pub struct Session {
     lease: Lease,
     /// The records that were read while the stack was entered, until somebody takes them.
     records: RefCell<Option<StackRecordStore>>,
+    /// Whether the stack is known to have had a record when the run began.
+    had_record: bool,
 }
 
 impl Session {
@@ -229,7 +233,8 @@ impl Session {
         let lease = lease(invocation, run, stack.key(), stack.nonce.clone().unwrap_or_default(), "")?;
         let inside = entering::enter(invocation, &lease, stack.journal).await?;
         let renewed = inside.0.renewed;
-        let session = Self::new(invocation, run, lease, inside);
+        let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
+        let session = Self { had_record, ..Self::new(invocation, run, lease, inside) };
         if renewed {
             session.renew_waiting().await;
         }
@@ -288,15 +293,31 @@ impl Session {
             records: RefCell::new(records),
             found,
             lease,
+            had_record: false,
         }
     }
 
     /// Reads the records of the stack and its nested stacks, and applies the changes of the journal to them.
+    ///
+    /// Fails if somebody has deleted or replaced one during the run. Its next write would make the rest look like the whole stack.
     pub async fn record(&self) -> Result<StackRecordStore> {
+        self.checked_record(self.had_record).await
+    }
+
+    /// Does the same as [`Session::record`] for a step that may not know how the run has begun.
+    pub async fn record_of_any_run(&self) -> Result<StackRecordStore> {
+        self.checked_record(true).await
+    }
+
+    async fn checked_record(&self, may_have_had_one: bool) -> Result<StackRecordStore> {
         let mut records = match self.records.take() {
             Some(records) => records,
             None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await?,
         };
+        if records.is_doubtful || may_have_had_one && records.stored(&StackPath::ROOT).is_none() {
+            Box::pin(self.invocation.state.lost_records().refuse(&self.key)).await?;
+        }
+
         note_first_deploy(&mut records, &self.stack_id);
         Ok(records)
     }

@@ -32,6 +32,8 @@ pub struct StackRecordStore {
     gone: BTreeSet<StackPath>,
     /// Whether the history says that the last deploy has failed. Only the first invocation of a run knows that.
     pub has_failed_deploy: bool,
+    /// Whether somebody else may have put one of the records there, and nobody has examined that.
+    pub(super) is_doubtful: bool,
 }
 
 impl Deref for StackRecordStore {
@@ -71,11 +73,19 @@ impl StackRecordStore {
         let (tree, traces) =
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
         lost_records.check(key, &tree, Some(&traces)).await?;
+        if tree.root().is_none() && traces.contradict(None) {
+            Box::pin(lost_records.note_removal_by_tool(key)).await?;
+        }
 
-        Ok(Self { has_failed_deploy: traces.has_failure(), ..Self::new(invocation, key, tree, changes) })
+        Ok(Self {
+            has_failed_deploy: traces.has_failure(),
+            is_doubtful: false,
+            ..Self::new(invocation, key, tree, changes)
+        })
     }
 
     fn new(invocation: &Invocation, key: &RecordKey, tree: RecordTree, changes: &[Change]) -> Self {
+        let is_doubtful = tree.is_doubtful();
         let mut stored = BTreeMap::new();
         let mut places = BTreeMap::new();
         for (path, Loaded { record, etag, legacy, .. }) in tree.0 {
@@ -94,6 +104,7 @@ impl StackRecordStore {
             places,
             gone: BTreeSet::new(),
             has_failed_deploy: false,
+            is_doubtful,
         }
     }
 

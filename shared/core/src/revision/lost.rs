@@ -136,11 +136,27 @@ pub struct Versions {
     pub earlier: Vec<StoredVersion>,
     /// Whether any earlier version has the `ETag` of the current one.
     pub is_repeated: bool,
-    /// Whether the lock has a delete marker. cdkd removes its locks with all versions, so the command line tool has left it.
-    pub has_tool_unlocked: bool,
+    /// When the command line tool has last taken a lock [to remove the stack](is_lock_for_removal).
+    pub removal_began_at: Option<Timestamp>,
+}
+
+/// Whether a version of a lock is one of the command line tool, and not that of a deploy. cdkd removes all versions of its own locks.
+pub fn is_lock_for_removal(body: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(body)
+        .is_ok_and(|lock| lock["execution"].is_null() && lock["operation"] != "deploy")
 }
 
 impl Versions {
+    /// Whether the command line tool has deleted the record, after the last write of cdkd.
+    pub fn is_removed_by_tool(&self) -> bool {
+        let records = self.earlier.iter().filter_map(StoredVersion::record);
+        let last_write = records.filter(|record| record.is_intact()).filter_map(Record::written_at).max();
+        let is_later =
+            |began_at: Timestamp| last_write.is_none_or(|written| began_at.as_secs() >= written.as_secs());
+
+        self.current.is_none() && self.removal_began_at.is_some_and(is_later)
+    }
+
     /// Returns the latest of the earlier versions that are records of this stack. A copy of an old version keeps its timestamp.
     fn last_written(&self, key: &RecordKey) -> Option<&Record> {
         let records = self.earlier.iter().rev().filter_map(StoredVersion::record);
@@ -266,7 +282,7 @@ pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> O
 
 fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evidence<'_>) -> bool {
     let is_of_tool = |version: &StoredVersion| version.content == Content::OfNewerTool;
-    if versions.has_tool_unlocked || versions.earlier.first().is_some_and(is_of_tool) {
+    if versions.is_removed_by_tool() || versions.earlier.first().is_some_and(is_of_tool) {
         return false;
     }
 
@@ -378,7 +394,7 @@ mod tests {
             current: (!last.is_null()).then(|| version(last)),
             earlier: earlier.iter().rev().map(version).collect(),
             is_repeated: earlier.contains(last),
-            has_tool_unlocked: false,
+            removal_began_at: None,
         }
     }
 
@@ -429,8 +445,16 @@ mod tests {
             assert_eq!(verdict(versions(&all), &deployed(2)), None, "{all:?}");
         }
 
-        let removed_by_tool = Versions { has_tool_unlocked: true, ..versions(&[written(1), Value::Null]) };
-        assert_eq!(verdict(removed_by_tool, &deployed(1)), None);
+        let locked_at = |hour: i64| Versions {
+            removal_began_at: Some(Timestamp::from_millis(hour * HOUR)),
+            ..versions(&[written(1), Value::Null])
+        };
+        assert_eq!(verdict(locked_at(2), &deployed(1)), None);
+        assert!(verdict(locked_at(0), &deployed(1)).is_some(), "cdkd has deployed the stack since");
+
+        assert!(is_lock_for_removal(br#"{"operation": "destroy"}"#));
+        assert!(!is_lock_for_removal(br#"{"operation": "deploy"}"#));
+        assert!(!is_lock_for_removal(br#"{"operation": "destroy", "execution": "of cdkd"}"#));
     }
 
     #[test]

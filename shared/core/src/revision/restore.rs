@@ -54,12 +54,15 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Brings back the version that cdkd has written last.
+    /// Brings back the version that cdkd has written last, without the resources that other stacks have taken in since.
     ///
     /// # Errors
     /// Returns `StateRecordLost` if the bucket no longer has it.
-    pub fn of_last_version(lost: &LostRecord) -> Result<Self> {
-        let Some(record) = lost.last_written.clone() else {
+    pub fn of_last_version(
+        lost: &LostRecord,
+        is_in_other_stack: impl Fn(&ResourceState) -> bool,
+    ) -> Result<Self> {
+        let Some(mut record) = lost.last_written.clone() else {
             let message = format!("the state bucket no longer has the last record of {}", lost.key);
             let accept = if lost.loss == Loss::Damaged { "delete the object, and add" } else { "add" };
             return Err(Error::new(Code::StateRecordLost, message).hint(format!(
@@ -68,11 +71,17 @@ impl Restoration {
             )));
         };
 
+        // Both ends of an unfinished move have its resource.
+        let mut forgotten = only_in(lost.current_record(), Some(&record));
+        if !record.has_unfinished_moves() {
+            forgotten.extend(give_up(&mut record, is_in_other_stack));
+        }
+
         let report = RestoreReport {
             loss: lost.into(),
             written_at: record.written_at(),
             restored: only_in(Some(&record), lost.current_record()),
-            forgotten: only_in(lost.current_record(), Some(&record)),
+            forgotten,
         };
         Ok(Self { record, is_deleted: false, report })
     }
@@ -88,17 +97,7 @@ impl Restoration {
         }
 
         let mut record = lost.current_record().cloned().unwrap_or_else(|| Record::new(&lost.key));
-        let of_others: Vec<ResourceAddress> = record
-            .resource_states()
-            .filter(|(_, state)| is_in_other_stack(state))
-            .map(|(address, _)| address.clone())
-            .collect();
-        for address in &of_others {
-            record.remove_resource(address);
-        }
-        for pending in record.pending_deletes().iter().filter(|pending| is_in_other_stack(&pending.state)) {
-            record.remove_pending_delete(pending);
-        }
+        let of_others = give_up(&mut record, is_in_other_stack);
 
         // A copy of the record of a living stack has nothing of its own, not even its exports.
         let is_copy = lost.loss == Loss::OfAnotherStack && !of_others.is_empty();
@@ -115,6 +114,22 @@ impl Restoration {
         let report = RestoreReport { loss: lost.into(), written_at: None, restored: Vec::new(), forgotten };
         Ok(Self { record, is_deleted: is_copy || lost.loss == Loss::Missing, report })
     }
+}
+
+/// Takes the resources off a record that another stack has, and returns their addresses.
+fn give_up(record: &mut Record, is_in_other_stack: impl Fn(&ResourceState) -> bool) -> Vec<ResourceAddress> {
+    let of_others: Vec<ResourceAddress> = record
+        .resource_states()
+        .filter(|(_, state)| is_in_other_stack(state))
+        .map(|(address, _)| address.clone())
+        .collect();
+    for address in &of_others {
+        record.remove_resource(address);
+    }
+    for pending in record.pending_deletes().iter().filter(|pending| is_in_other_stack(&pending.state)) {
+        record.remove_pending_delete(pending);
+    }
+    of_others
 }
 
 /// Returns the resources that one record has and the other lacks.
@@ -156,10 +171,15 @@ mod tests {
         let older =
             lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
 
-        let report = Restoration::of_last_version(&older).unwrap().report;
+        let report = Restoration::of_last_version(&older, |_| false).unwrap().report;
         assert_eq!(report.restored, ["New"]);
         assert_eq!(report.forgotten, ["Moved"]);
-        assert!(Restoration::of_last_version(&lost(Loss::Missing, None, None)).is_err());
+        assert!(Restoration::of_last_version(&lost(Loss::Missing, None, None), |_| false).is_err());
+
+        let imported_elsewhere =
+            Restoration::of_last_version(&older, |state| state.id().as_str() == "New").unwrap();
+        assert_eq!(imported_elsewhere.record.addresses().collect::<Vec<_>>(), ["Kept"]);
+        assert_eq!(imported_elsewhere.report.forgotten, ["Moved", "New"]);
     }
 
     #[test]

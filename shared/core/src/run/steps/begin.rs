@@ -21,6 +21,7 @@ use crate::timestamp::Timestamp;
 /// The document `begun.json` of a stack, which describes its records as the run found them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored document")]
 pub struct Begun {
     pub execution: String,
     /// The `AWS::StackId` of the stack.
