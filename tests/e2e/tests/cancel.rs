@@ -105,11 +105,15 @@ fn a_silent_handler_is_given_up_and_the_printed_rollback_undoes_the_rest() {
         handler.seen().iter().map(|event| event["ResourceProperties"]["Release"].clone()).collect();
     assert_eq!(releases, ["good", "bad", "good"]);
 
-    // A late answer changes nothing.
-    let ignored = &handler.seen()[1];
-    respond(ignored, &success(ignored, "another", &json!({})));
     run(api, &command_in(&said, "cdkdctl rollback")).shows("SilentApi us-east-1: deployed");
     assert_eq!(live(&world, "Silent"), ["good", "good"]);
+
+    // Late work may have overwritten the undo.
+    let late = &handler.seen()[1];
+    respond(late, &success(late, "seeded", &json!({})));
+    handler.take();
+    world.deploy(release("Silent", &handler, "good"));
+    assert_eq!(handler.take(), ["Update seeded"]);
     assert_eq!(world.deploy(release("Silent", &handler, "good")).word(), "unchanged");
     run(api, &["cancel"]).refuses("no deploy or destroy is in progress");
 }
@@ -168,16 +172,14 @@ fn cloud_control_is_asked_to_cancel_a_slow_update() {
 fn what_a_late_create_has_made_is_named() {
     let world = world();
     let handler = crashing_handler(&world, "cancel-late");
-    let without = Stack::with("CancelLate", &json!({ "P": setting(&json!("good")) }));
     let with = |release| {
         Stack::with("CancelLate", &json!({ "P": setting(&json!(release)), "Seed": seed(&handler, release) }))
     };
-    world.deploy(without);
 
     world.start_deploy(with("bad"), json!({}));
     handler.wait(1);
     run(world.aws.api(), &["cancel"]).shows("the handler of `Seed` has not answered");
-    assert_eq!(world.held("CancelLate"), "good");
+    assert_eq!(world.parameters("CancelLate"), [""; 0]);
 
     let late = &handler.seen()[0];
     respond(late, &success(late, "made-too-late", &json!({})));

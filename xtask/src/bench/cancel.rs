@@ -52,7 +52,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
 
     let deploy = median(deploys);
     let row = |beside: &str, seconds| {
-        Row::new(&format!("from `cancel` until the old code is live, beside {beside}"), median(seconds), "s")
+        Row::new(format!("from `cancel` until the old code is live, beside {beside}"), median(seconds), "s")
             .below(deploy + MARGIN)
     };
     Ok(vec![

@@ -41,13 +41,13 @@ pub(crate) async fn note_confirmation(
 
 /// Adds to the error of a cancelled run how to undo the stacks that were through.
 pub(crate) fn with_published_stacks(run: &Run, summaries: &[StackSummary], error: Error) -> Error {
-    let published = cancellation::published(summaries);
-    if !cancellation::is_cause_of(&error) || published.is_empty() {
+    let stacks = cancellation::to_roll_back(summaries);
+    if !cancellation::is_cause_of(&error) || stacks.is_empty() {
         return error;
     }
 
     let first = error.hint_text().map(|hint| format!("{hint}; ")).unwrap_or_default();
-    let command = rollback::command(&published, &run.name);
+    let command = rollback::command(&stacks, &run.name);
     error.hint(format!("{first}some stacks were through already, and `{command}` undoes them"))
 }
 

@@ -6,7 +6,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::steps::finish::Outcome;
 use cdkd_core::run::{cancellation, rollback};
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::account::connect;
 use crate::follow::{Ended, folder_of, look_on, stacks_of_run};
@@ -164,9 +164,9 @@ async fn conclude(
 ) -> Result<()> {
     let summaries: Vec<_> = ended.view.stacks.iter().map(|stack| &stack.summary).collect();
     let is_deploy = run.execution.machine == Machine::Deploy;
-    let published: Vec<RecordKey> =
-        if is_deploy { cancellation::published(summaries.iter().copied()) } else { Vec::new() };
-    let command = (!published.is_empty()).then(|| rollback::command(&published, run.name()));
+    let stacks: Vec<RecordKey> =
+        if is_deploy { cancellation::to_roll_back(summaries.iter().copied()) } else { Vec::new() };
+    let command = (!stacks.is_empty()).then(|| rollback::command(&stacks, run.name()));
     if !output.json && !summaries.is_empty() {
         terminal.print(show::result(&ended, false, terminal).trim_end());
     }
@@ -181,16 +181,15 @@ async fn conclude(
         None => "had ended before it could be cancelled",
         Some(_) if !has_begun => "is cancelled, and has changed nothing",
         Some(_) if !is_deploy => {
-            "is stopped; what it has deleted is gone, and the next destroy or deploy goes on from there"
+            "is stopped; what it has deleted is gone, and the next run waits for the deletes that are under way"
         }
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "is cancelled, and what it had not published is undone",
     };
     if output.json {
-        let stacks: Value = summaries.iter().map(|summary| json!(summary)).collect();
         let Execution { arn, .. } = &run.execution;
         let is_cancelled = ended.error.is_some();
-        let result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": stacks, "rollback": command });
+        let result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": command });
         terminal.print(&format!("{result:#}"));
         return Ok(());
     }
@@ -199,7 +198,7 @@ async fn conclude(
     let Some(command) = command else { return Ok(()) };
     terminal.print(&format!("This command undoes the stacks that were through already:\n{command}"));
     if terminal.can_ask() && terminal.ask("Run it now? [y/N] ")?.to_lowercase().starts_with('y') {
-        return Box::pin(Rollback::before_run(&published, run.execution.name()).run(output, terminal)).await;
+        return Box::pin(Rollback::before_run(&stacks, run.execution.name()).run(output, terminal)).await;
     }
     Ok(())
 }

@@ -598,7 +598,10 @@ impl RunView {
 /// Says what a step waits for, if no estimate can tell when it ends.
 fn awaited(step: &RunningStep) -> Option<String> {
     if let Some(deadline) = step.deadline {
-        return Some(format!("waits for its handler until {}", format_time(deadline)));
+        return Some(format!(
+            "waits for its handler until {}, or for `cdkdctl cancel`",
+            format_time(deadline)
+        ));
     }
     matches!(step.operation, None | Some(Work::Recover))
         .then(|| "waits until AWS has ended an earlier call".to_owned())

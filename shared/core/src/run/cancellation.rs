@@ -42,10 +42,18 @@ pub fn is_cause_of(error: &Error) -> bool {
     error.code() == Code::Cancelled || time_of(error).is_some()
 }
 
-/// Returns the stacks that keep what a run has published.
-pub fn published<'s>(summaries: impl IntoIterator<Item = &'s StackSummary>) -> Vec<RecordKey> {
+/// Returns the stacks that a rollback of a cancelled run has to name. There are none unless one has published. Otherwise those
+/// that have not count too, because resources may have moved from or to them.
+pub fn to_roll_back<'s>(summaries: impl IntoIterator<Item = &'s StackSummary>) -> Vec<RecordKey> {
+    let changing: Vec<_> =
+        summaries.into_iter().filter(|summary| summary.outcome != Outcome::Unchanged).collect();
     let has_published = |summary: &&StackSummary| {
         matches!(summary.outcome, Outcome::Deployed | Outcome::DeletesPending | Outcome::Destroyed)
     };
-    summaries.into_iter().filter(has_published).map(StackSummary::key).collect()
+
+    if changing.iter().any(has_published) {
+        changing.into_iter().map(StackSummary::key).collect()
+    } else {
+        Vec::new()
+    }
 }

@@ -170,8 +170,8 @@ pub struct Deploy {
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
     pub former_names: Map<String, Value>,
-    /// By id, the request tokens of the creates whose handlers had not answered when their deploy was cancelled.
-    pub unanswered_creates: Map<String, Value>,
+    /// By id, the request tokens of the calls whose handlers had not answered when their deploy was cancelled.
+    pub unanswered_calls: Map<String, Value>,
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
     #[serde(rename = "dissolving")]
     pub is_dissolving: bool,

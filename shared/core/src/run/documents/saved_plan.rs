@@ -190,7 +190,7 @@ pub fn digest_of_records(stack: &UnplannedStack) -> Digest {
 /// that turns out to be gone still changes the record. The same holds for the late answers of handlers.
 fn without_doubts(mut record: Value) -> Value {
     if let Some(Value::Object(deploy)) = record.get_mut("deploy") {
-        deploy.shift_remove("unansweredCreates");
+        deploy.shift_remove("unansweredCalls");
     }
 
     for field in ["resources", "pendingDeletes"] {

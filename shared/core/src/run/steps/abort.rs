@@ -184,7 +184,9 @@ pub fn close_unfinished(
         _ => {}
     }
 
-    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && open.is_empty() }
+    let awaits_call =
+        !open.is_empty() || record.deploy().is_some_and(|deploy| !deploy.unanswered_calls.is_empty());
+    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && !awaits_call }
 }
 
 #[cfg(test)]

@@ -364,7 +364,7 @@ pub(crate) fn record_deploy(
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !deployed && before.has_accepted_changes,
             former_names: if deployed { Map::new() } else { before.former_names },
-            unanswered_creates: before.unanswered_creates,
+            unanswered_calls: before.unanswered_calls,
             left_over: if path.is_root() { evaluation.unwanted.clone() } else { Vec::new() },
             ..stack.deploy.clone()
         });
