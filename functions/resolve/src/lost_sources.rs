@@ -7,7 +7,7 @@ use cdkd_aws::Invocation;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::revision::lost::LostRecord;
 use cdkd_core::run::moves::mapping::Mapping;
-use cdkd_core::run::plan::RunPlan;
+use cdkd_core::run::plan::{RunPlan, StackPlan};
 use cdkd_core::stack_plan::Operation;
 use cdkd_core::{Error, Result};
 
@@ -17,7 +17,7 @@ pub(crate) async fn refuse(invocation: &Invocation, plan: &RunPlan<'_>) -> Resul
     let Ok(task) = plan.config.deploy() else { return Ok(()) };
     let wanted = &task.requests.moves;
     let lost_records = invocation.state.lost_records();
-    let in_run: BTreeSet<&RecordKey> = plan.stacks.iter().map(|stack| stack.key()).collect();
+    let in_run: BTreeSet<&RecordKey> = plan.stacks.iter().map(StackPlan::key).collect();
 
     let creating = plan
         .stacks

@@ -422,7 +422,7 @@ fn p33_a_target_group_moves_only_if_it_keeps_its_load_balancer() {
 fn a_new_tag_does_not_let_equal_resources_swap_their_logical_ids() {
     let mut tagged = queue(1);
     tagged["Properties"]["Tags"] = json!([{"Key": "team", "Value": "post"}]);
-    let mut stacks = [
+    let mut stacks = vec![
         stack("A", &json!({"Parcels": queue(1), "Other": queue(2)}), &json!({"Other": queue(2)})),
         stack("B", &json!({"Users": queue(1)}), &json!({"Parcels": tagged})),
         stack("C", &json!({}), &json!({"Users": tagged})),
