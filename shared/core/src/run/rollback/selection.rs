@@ -159,8 +159,8 @@ impl<'a> RollbackScope<'a> {
         let Some((first, _)) = undone.first() else { return false };
         let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
         // The stack existed at the rollback point, yet a later run has found none. So it was destroyed in
-        // between.
-        if first.before == Before::New && !self.is_attempt(first) && is_member {
+        // between, also if that run has only repeated a failed one.
+        if first.before == Before::New && !self.point.is_of(first) && is_member {
             return true;
         }
         // A pruned stack is still the same if its own app or a rollback has brought it back.
