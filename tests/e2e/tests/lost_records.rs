@@ -190,6 +190,7 @@ fn no_run_takes_resources_or_values_from_a_stack_whose_record_is_lost() {
     overwrite(&world, "SourceOld", &older);
     let reader = folder(&world, "reads-older", &consumer("SourceReader", &["source-x"]).into());
     run(api, &["deploy", text(&reader)]).refuses("is older than the one that cdkd has written last");
+    run(api, &["release", "SourceOld", "--dry-run"]).refuses("StateRecordLost");
     let drift = run(api, &["drift", "SourceOld"]).result;
     assert!(drift.contains("is older than the one"), "{drift}");
 

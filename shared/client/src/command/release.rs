@@ -9,7 +9,9 @@ use cdkd_core::address::StackPath;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::export_state::lock_of;
 use cdkd_core::release::{Deployed, HandBack};
+use cdkd_core::revision::restore::LossReport;
 use cdkd_core::schema::{is_custom, is_expanded};
 use cdkd_core::text::several;
 use clap::Args;
@@ -70,9 +72,7 @@ impl Release {
         let region: Region = self.region.as_deref().unwrap_or(client.region.as_str()).parse()?;
         let keys = self.stacks.iter().map(|stack| Ok(RecordKey::new(stack.parse()?, region.clone())));
         let keys: Vec<RecordKey> = keys.collect::<Result<_>>()?;
-        if let Some(twin) = client.twins(&keys).await?.into_iter().find(|twin| twin.shared.is_empty()) {
-            return Err(Error::of(Code::CannotRelease, twin.message()).hint(twin.hint()));
-        }
+        check_records(&client, &keys).await?;
 
         let mut plans: BTreeMap<&RecordKey, Vec<HandBack>> = BTreeMap::new();
         let mut on_record = Vec::new();
@@ -206,6 +206,18 @@ impl Release {
             }
         })
     }
+}
+
+/// Refuses a stack whose record is lost, or of which CloudFormation has a copy already.
+async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
+    // An earlier installation cannot tell. The run that forgets the stacks looks again.
+    let lost = client.lost_records().await.unwrap_or_default();
+    if let Some(LossReport { key, problem }) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
+        return Err(Error::of(Code::StateRecordLost, problem.describe(key)).hint(problem.hint(key)));
+    }
+
+    let twin = client.twins(keys).await?.into_iter().find(|twin| twin.shared.is_empty());
+    twin.map_or(Ok(()), |twin| Err(Error::of(Code::CannotRelease, twin.message()).hint(twin.hint())))
 }
 
 /// Refuses what the rules of the installation forbid, before CloudFormation imports anything. Returns the id of the plan if they

@@ -140,10 +140,10 @@ pub struct Versions {
     pub removal_began_at: Option<Timestamp>,
 }
 
-/// Whether a version of a lock is one of the command line tool, and not that of a deploy. cdkd removes all versions of its own locks.
+/// Whether a version of a lock is that of a destroy by the command line tool. cdkd removes all versions of its own locks.
 pub fn is_lock_for_removal(body: &[u8]) -> bool {
     serde_json::from_slice::<serde_json::Value>(body)
-        .is_ok_and(|lock| lock["execution"].is_null() && lock["operation"] != "deploy")
+        .is_ok_and(|lock| lock["execution"].is_null() && lock["operation"] == "destroy")
 }
 
 impl Versions {
