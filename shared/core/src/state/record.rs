@@ -169,6 +169,7 @@ pub struct Deploy {
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
     /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
+    /// A name from the template stands under `given`.
     pub former_names: Map<String, Value>,
     /// By id, the request tokens of the calls whose handlers had not answered when their deploy was cancelled.
     pub unanswered_calls: Map<String, Value>,
