@@ -23,7 +23,13 @@ impl Player<'_> {
         let Some(record) = self.current_record(stack) else { return Ok(()) };
         let before = content(&record);
         let is_of_cdkd = record.nonce.is_some() && before["deploy"]["revision"].is_string();
-        if !is_of_cdkd || !self.checker.is_at_rest() || !self.let_happen(stack, accident, &record) {
+        // The delete of a record without resources loses nothing.
+        let has_resources = before["resources"].as_object().is_some_and(|resources| !resources.is_empty());
+        if !is_of_cdkd
+            || !has_resources
+            || !self.checker.is_at_rest()
+            || !self.let_happen(stack, accident, &record)
+        {
             return Ok(());
         }
         self.account.tell(|| format!("ACCIDENT {accident:?} of {stack}"));
