@@ -265,7 +265,10 @@ impl Host for AwsHost<'_> {
                 }
                 return Ok(());
             }
-            let is_other = |root: RecordKey| root != *own && !(is_destroy && self.neighbours.contains(&root));
+
+            let skips_neighbours = is_destroy && reach == Reach::Estate;
+            let is_other =
+                |root: RecordKey| root != *own && !(skips_neighbours && self.neighbours.contains(&root));
             let keys = invocation.estate.list().await?.into_keys();
             let keys: Vec<_> = keys.filter(|key| is_other(lock_of(key))).collect();
             for keys in keys.chunks(IN_MEMORY) {

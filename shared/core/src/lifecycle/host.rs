@@ -31,8 +31,10 @@ pub type Pending<'a, T> = futures::future::LocalBoxFuture<'a, T>;
 pub enum Reach {
     /// Those that the same run deploys.
     Run,
-    /// All that are on record.
+    /// All that are on record, apart from those that the same run destroys.
     Estate,
+    /// Those too. Their resources are still theirs, and may be retained.
+    EveryRecord,
 }
 
 /// The clock, the journal, the secrets and the other stacks of one invocation.

@@ -137,7 +137,7 @@ impl Engine<'_> {
             _ => false,
         };
 
-        if differs || self.other_owner(&wanted.identity, Reach::Estate).await?.is_some() {
+        if differs || self.other_owner(&wanted.identity, Reach::EveryRecord).await?.is_some() {
             let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
             self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
             self.open.borrow_mut().retain(|open| open.intent.id != intent.id);
