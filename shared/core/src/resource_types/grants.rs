@@ -30,6 +30,7 @@ const GRANTING: &[(&str, &[&str])] = &[
     ("AWS::SSO::ApplicationAssignment", &[]),
     ("AWS::SSO::Assignment", &[]),
     ("AWS::SSO::InstanceAccessControlAttributeConfiguration", &[]),
+    ("AWS::SSO::PermissionSet", &["PermissionsBoundary"]),
     ("AWS::ServiceCatalog::PortfolioPrincipalAssociation", &[]),
     ("AWS::ServiceCatalog::PortfolioShare", &[]),
     ("AWS::Signer::ProfilePermission", &[]),

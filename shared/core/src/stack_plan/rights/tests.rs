@@ -78,6 +78,12 @@ fn every_way_to_gain_a_permission_counts() {
         ("IAM::Role", json!({ "Policies": [policy(&none, &[])] }), null.clone(), ""),
         ("SQS::QueuePolicy", queues(&["a"]), queues(&["a", "b"]), "allow [*] b"),
         ("SSO::Assignment", null.clone(), json!({ "PrincipalId": "ada" }), "grant {PrincipalId:ada}"),
+        (
+            "SSO::PermissionSet",
+            json!({}),
+            json!({ "PermissionsBoundary": "b" }),
+            r#"grant {"PermissionsBoundary":"b"}"#,
+        ),
         ("SSO::PermissionSet", json!({}), json!({ "ManagedPolicies": ["Admin"] }), "attach Admin"),
         ("IAM::User", json!({ "Groups": ["a"] }), json!({ "Groups": ["a", "b"] }), "grant {Groups:b}"),
         ("IAM::UserToGroupAddition", members(&["a"]), members(&["b"]), "grant {GroupName:admins,Users:[b]}"),
