@@ -1,7 +1,9 @@
 //! Reads the stacks of the source of a run, and refuses all that can be known to be wrong with them.
 
 use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, StackValues};
+use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::{Request, Selection};
 use cdkd_core::error::Cause;
 use cdkd_core::input::expiry::Expiry;
@@ -59,10 +61,12 @@ pub(crate) async fn read<'i>(
         account: account.clone(),
         parameters: input.parameters.clone(),
         publish_only: input.options.publish_only,
+        exporters: Exporters::All,
     };
+    let exports = View::before_task(invocation, run, &input.options);
     let has_no_templates = rollback.is_some() && members.is_empty();
     let mut selection =
-        if has_no_templates { Selection::default() } else { templates.select(request).await? };
+        if has_no_templates { Selection::default() } else { templates.select(request, &exports).await? };
     check_size(selection.stacks.len(), MOST_STACKS)?;
     let constructs = Constructs::new(&run.execution, &selection);
 

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
+use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::parts::Parts;
+use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::source::assembly_not_found;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
@@ -74,7 +76,27 @@ impl<'a> StoredAssembly<'a> {
         opted_out(option, cdk_json.as_deref())
     }
 
-    pub async fn select(&self, request: Request) -> Result<Selection> {
+    /// Selects the stacks. One that only the name of an export ties to them joins if that export does not exist yet. Otherwise the
+    /// run would deploy its pending edits, for which nobody has asked.
+    pub async fn select(&self, request: Request, exports: &View<'_>) -> Result<Selection> {
+        let mut missing = BTreeSet::new();
+        loop {
+            let exporters = Exporters::OfMissing(missing.clone());
+            let selection = self.read(Request { exporters, ..request.clone() }).await?;
+
+            let known = missing.len();
+            for export in &selection.expected_exports {
+                if !exports.has_export(&export.producer.region, &export.name).await? {
+                    missing.insert(export.clone());
+                }
+            }
+            if missing.len() == known {
+                return Ok(selection);
+            }
+        }
+    }
+
+    async fn read(&self, request: Request) -> Result<Selection> {
         let mut opening = AssemblyReader::new(request);
         let mut first = true;
         loop {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
 use cdkd_core::Result;
 use cdkd_core::assembly::description::{self, StackDescription};
 use cdkd_core::assembly::input::{DeployInput, Location};
@@ -23,9 +24,9 @@ pub(crate) enum Templates<'t> {
 }
 
 impl Templates<'_> {
-    pub async fn select(&self, request: Request) -> Result<Selection> {
+    pub async fn select(&self, request: Request, exports: &View<'_>) -> Result<Selection> {
         match self {
-            Self::Uploaded(assembly) => assembly.select(request).await,
+            Self::Uploaded(assembly) => Box::pin(assembly.select(request, exports)).await,
             Self::Deployed(stacks) => description::select(request, stacks),
         }
     }

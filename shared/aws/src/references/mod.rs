@@ -331,6 +331,18 @@ impl<'a> View<'a> {
         Error::all(errors)
     }
 
+    /// Whether a record or CloudFormation has an export. A record that cannot be read may have it, and the import reports that.
+    pub async fn has_export(&self, region: &Region, name: &ExportName) -> Result<bool> {
+        let records = self.extracts_of(region).await?;
+        if records.iter().any(|(_, record)| record.map_or(true, |record| record.exports.contains_key(name))) {
+            return Ok(true);
+        }
+
+        let Some(run) = self.fallback else { return Ok(false) };
+        let foreign = self.cloudformation_exports(run, region).await?;
+        Ok(matches!(&*foreign, Lookup::Known(exports) if exports.contains_key(name)))
+    }
+
     /// Returns all exports that CloudFormation has in a region. If an earlier step of the run has kept them,
     /// they are not listed again.
     async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Lookup<Exports>>> {

@@ -233,7 +233,7 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
 fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
     let here = |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
     let mut input = whole.clone();
-    input.stacks = run.stacks.iter().map(|stack| stack.display_name.clone()).collect();
+    input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
     input.options.exclusively = true;
     here(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {

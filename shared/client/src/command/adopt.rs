@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::input::StackValues;
+use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, Options};
@@ -124,6 +125,7 @@ fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
         account,
         parameters: StackValues::default(),
         publish_only: false,
+        exporters: Exporters::NONE,
     };
     let selected = app.select(request).map(|selection| selection.stacks).unwrap_or_default();
     let templates = selected.iter().flat_map(SelectedStack::all_templates);

@@ -12,6 +12,7 @@ use cdkd_core::address::StackPath;
 use cdkd_core::assembly;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
+use cdkd_core::assembly::select::Exporters;
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
@@ -383,6 +384,7 @@ fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> 
         account: client.account.parse()?,
         parameters: StackValues::read("parameters", &input.parameters)?,
         publish_only: input.options.publish_only,
+        exporters: Exporters::NONE,
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::{Dependencies, sort_into_levels};
 use super::reader::AssemblyReader;
-use super::select::{Request, find_stacks, unnamed_stage};
+use super::select::{Request, find_stacks, unambiguous_name, unnamed_stage};
 use super::selection::Selection;
 use super::tree::Assembly;
 use crate::error::{Code, Error, Result};
@@ -38,6 +38,8 @@ pub struct AccountStack {
     /// Whether the request names it. Otherwise other stacks need it.
     pub is_named: bool,
     pub unnamed_stage: Option<String>,
+    /// The name with which the input of the run selects only this stack.
+    pub name_in_input: String,
 }
 
 impl AccountStack {
@@ -107,7 +109,7 @@ impl Splitter<'_> {
             let here = wanted.iter().filter(|n| self.accounts.get(**n) == Some(account));
             let stacks = here
                 .filter_map(|n| self.assembly.stacks.get(*n))
-                .map(|stack| stack.artifact.display_name.clone());
+                .map(|stack| unambiguous_name(self.assembly, stack));
             let request =
                 Request { stacks: stacks.collect(), account: account.clone(), ..self.request.clone() };
             let selection = AssemblyReader::read_from(Some(home), request, document);
@@ -156,6 +158,7 @@ impl Splitter<'_> {
                     display_name: stack.display_name.clone(),
                     id: stack.id.clone(),
                     is_named: named.contains(&index),
+                    name_in_input: unambiguous_name(self.assembly, found),
                     unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, found),
                 })
             });

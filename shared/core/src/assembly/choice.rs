@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::path::resolve;
 use super::reader::AssemblyReader;
-use super::select::{Request, find_stacks};
+use super::select::{Request, find_stacks, unambiguous_name};
 use super::tree::{Assembly, AssemblyStack};
 use crate::json::to_utf8;
 use crate::name::Account;
@@ -55,7 +55,7 @@ pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -
         for account in chosen.iter().map(account_of).collect::<BTreeSet<_>>() {
             let here = chosen.iter().filter(|index| account_of(index) == account);
             let stacks =
-                here.filter_map(|n| assembly.stacks.get(*n)).map(|stack| stack.artifact.display_name.clone());
+                here.filter_map(|n| assembly.stacks.get(*n)).map(|stack| unambiguous_name(assembly, stack));
             let here = Request { stacks: stacks.collect(), account, ..request.clone() };
             for stack in AssemblyReader::select_from(&request.account, here, document).unwrap_or_default() {
                 chosen.extend(stack.producers_in_other_accounts.into_iter().chain([stack.index]));

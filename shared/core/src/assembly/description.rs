@@ -66,6 +66,7 @@ impl StackDescription {
             account: account.clone(),
             parameters: StackValues::default(),
             publish_only: false,
+            exporters: crate::assembly::select::Exporters::All,
         };
         Ok(select(request, &BTreeMap::from([(key.clone(), self)]))?.stacks)
     }

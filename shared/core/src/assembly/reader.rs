@@ -5,7 +5,7 @@
 //! 2. It reads the templates, asset manifests and metadata of the requested stacks and of those on which they
 //!    depend.
 //! 3. If these stacks import something that none of them exports, it reads the templates of the other stacks
-//!    in that region too. A stack that exports it is then selected as well.
+//!    in that region too. A stack that exports it is selected as well if the request says so.
 
 use std::collections::BTreeSet;
 
@@ -193,7 +193,11 @@ impl AssemblyReader {
         let (Some(selector), true) = (&self.selector, self.needed.is_empty()) else {
             return Err(Error::new(Code::InternalError, "the assembly has not been read to its end"));
         };
-        let mut selection = Selection { notices: selector.notices.clone(), ..Selection::default() };
+        let mut selection = Selection {
+            notices: selector.notices.clone(),
+            expected_exports: selector.expected_exports.clone(),
+            ..Selection::default()
+        };
         selection.app =
             (0..selector.assembly.stacks.len()).filter_map(|n| selector.key_in_own_account(n)).collect();
         let mut errors = Vec::new();

@@ -12,6 +12,7 @@ use super::input::{DeployInput, StackValues};
 use super::manifest::TemplateFacts;
 use super::nested::NestedTemplate;
 use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use super::select::AppExport;
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{Account, ExportName, LogicalId, RecordKey, Region, StackName};
@@ -32,6 +33,8 @@ pub struct Selection {
     pub app: BTreeSet<RecordKey>,
     /// Those of them that are not selected, each with its stage.
     pub unselected: BTreeMap<RecordKey, String>,
+    /// The exports of those stacks that the selected ones import, and that therefore have to exist already.
+    pub expected_exports: BTreeSet<AppExport>,
 }
 
 /// A stack that the run deploys, with its documents. All paths are canonical.

@@ -78,6 +78,7 @@ mod tests {
                 account,
                 parameters: StackValues::default(),
                 publish_only: false,
+                exporters: crate::assembly::select::Exporters::All,
             };
             let stack =
                 AssemblyReader::read(request, |path| files.get(path).cloned()).unwrap().stacks.remove(0);

@@ -44,6 +44,7 @@ fn runs(
         account: account('1'),
         parameters: StackValues::default(),
         publish_only: false,
+        exporters: crate::assembly::select::Exporters::All,
     };
     let line = |run: &AccountRun| {
         let stacks = run.stacks.iter().map(|stack| stack.display_name.clone());
