@@ -93,6 +93,28 @@ impl Client {
         Ok(keys.filter(|key| !there.contains_key(&key.state(prefix))).collect())
     }
 
+    /// Takes stacks that [`Client::stacks`] does not list. Returns those that have neither lost their record, nor have one where
+    /// version 1 stored it.
+    ///
+    /// # Errors
+    /// Fails as [`Client::stacks`].
+    pub async fn without_any_record(&self, unlisted: Vec<RecordKey>) -> Result<Vec<RecordKey>> {
+        if unlisted.is_empty() {
+            return Ok(unlisted);
+        }
+        let storage = self.state_storage().await?;
+
+        let mut missing = Vec::new();
+        for key in unlisted {
+            let traces = self.times(&storage, &key.templates(&storage.prefix)).await?;
+            let of_version_1 = self.times(&storage, &key.legacy_state(&storage.prefix)).await?;
+            if traces.is_empty() && of_version_1.is_empty() {
+                missing.push(key);
+            }
+        }
+        Ok(missing)
+    }
+
     /// Finds a deployed stack. `region` is needed if the name is deployed in several.
     ///
     /// # Errors

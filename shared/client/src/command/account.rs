@@ -3,60 +3,57 @@
 use aws_config::Region;
 use aws_config::sts::AssumeRoleProvider;
 use aws_credential_types::provider::SharedCredentialsProvider;
-use cdkd_client::{Client, Error, Result, config_of_profile, sign_in_may_prompt};
+use cdkd_client::{Client, Error, Result, config_of_profile};
 use cdkd_core::Code;
 
-use crate::Output;
+use crate::config::Config;
 use crate::terminal::Terminal;
 
 /// Connects with the profile of the command, or else with the credentials of the environment.
-pub async fn connect(output: &Output, terminal: &Terminal) -> Result<Client> {
-    connect_in(None, output, terminal).await
+pub async fn connect(config: &Config, terminal: &Terminal) -> Result<Client> {
+    connect_in(config.region.as_deref(), config, terminal).await
 }
 
 /// Does the same as [`connect`]. cdkd is looked for in `region` if the environment names none.
-pub async fn connect_in(region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<Client> {
-    let client = sign_in(region, output).await?;
-    announce(&client, output, terminal);
+pub async fn connect_in(region: Option<&str>, config: &Config, terminal: &Terminal) -> Result<Client> {
+    let client = sign_in(region, config).await?;
+    announce(&client, config, terminal);
     Ok(client)
 }
 
-/// Signs in on a thread that has no runtime, while CDK runs. Returns `None` if both might ask a question at the same time.
-pub fn sign_in_beside_cdk(region: Option<&str>, output: &Output) -> Option<Result<Client>> {
-    if sign_in_may_prompt() {
-        return None;
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    Some(runtime.block_on(sign_in(region, output)))
+/// Signs in on a thread that has no runtime, while the app runs.
+pub fn sign_in_beside_app(config: &Config) -> Result<Client> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Error::of(Code::InternalError, error.to_string()))?;
+    runtime.block_on(sign_in(config.region.as_deref(), config))
 }
 
-pub async fn sign_in(region: Option<&str>, output: &Output) -> Result<Client> {
-    let mut config = match &output.profile {
+pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
+    let mut sdk = match &config.profile {
         Some(name) => Box::pin(config_of_profile(name)).await,
         None => Box::pin(cdkd_client::config()).await,
     };
     if let Some(region) = region
-        && config.region().is_none()
+        && sdk.region().is_none()
     {
-        config = config.into_builder().region(Region::new(region.to_owned())).build();
+        sdk = sdk.into_builder().region(Region::new(region.to_owned())).build();
     }
-    if let Some(role) = output.role_arn.as_ref()
-        && config.region().is_some()
+    if let Some(role) = config.role_arn.as_ref()
+        && sdk.region().is_some()
     {
         let assumed =
-            Box::pin(AssumeRoleProvider::builder(role).session_name("cdkdctl").configure(&config).build())
-                .await;
-        config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(assumed)).build();
+            Box::pin(AssumeRoleProvider::builder(role).session_name("cdkdctl").configure(&sdk).build()).await;
+        sdk = sdk.into_builder().credentials_provider(SharedCredentialsProvider::new(assumed)).build();
     }
-    Box::pin(Client::from_config(&config)).await.map_err(|error| match &output.profile {
+    Box::pin(Client::from_config(&sdk)).await.map_err(|error| match &config.profile {
         Some(name) => of_profile(error, name),
         None => error,
     })
 }
 
-pub fn announce(client: &Client, output: &Output, terminal: &Terminal) {
-    if !output.quiet {
-        let profile = output.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
+pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
+    if !config.quiet {
+        let profile = config.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
         terminal.announce(&format!("account {}, region {}{profile}", client.account, client.region));
     }
 }
@@ -67,7 +64,7 @@ fn of_profile(error: Error, name: &str) -> Error {
         return error;
     }
     Error::new(&error.code, format!("the profile `{name}` cannot be used: {}", error.message)).hint(
-        "`--profile`, `cdk.json` or `~/.cdk.json` names it. Give it credentials and a region, or sign in with \
+        "`--profile`, `CDK_PROFILE`, `cdk.json` or `~/.cdk.json` names it. Give it credentials and a region, or sign in with \
          `aws login` or `aws sso login`; `--profile ''` uses the credentials from the environment instead",
     )
 }

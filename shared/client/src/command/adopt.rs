@@ -1,33 +1,28 @@
-//! `adopt` takes over stacks from CloudFormation or the cdkd command line tool, and `import` takes over single resources.
+//! `adopt` takes over stacks from CloudFormation or the cdkd command line tool.
 
-use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
-use cdkd_core::Code;
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
-use cdkd_core::input::options::{Approval, Options};
+use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::adoption::{UNFINISHED_STACKS, how_to_undo};
-use cdkd_core::schema;
-use cdkd_core::stack_plan::Operation;
 use cdkd_core::template::for_cloudformation::texts::outside_ascii;
 use clap::Args;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use crate::account::connect;
-use crate::app::{App, AppOptions};
-use crate::approve::{Approver, deploy};
+use crate::app::App;
+use crate::config::Config;
+use crate::deployed::Deployed;
 use crate::follow::{Ended, follow};
 use crate::region_runs::NamedStacks;
-use crate::request::{PlanArguments, Request, by_name, parameter};
-use crate::settings::{read_json, unusable};
+use crate::request::{by_name, parameter};
 use crate::terminal::Terminal;
-use crate::{Output, print, saved_plans, select, show};
+use crate::{print, saved_plans, show};
 
 /// How many bytes of texts an input may have. Step Functions takes 256 KB for all of it.
 const MOST_TEXT: usize = 200_000;
@@ -35,10 +30,7 @@ const MOST_TEXT: usize = 200_000;
 #[derive(Args)]
 pub struct Adopt {
     /// The names of the stacks. In the folder of an app, also construct paths and patterns; without any, all of its stacks
-    stacks: Vec<String>,
-    /// The region of the stacks; defaults to that in the app, or to the region of the installation
-    #[arg(long)]
-    region: Option<String>,
+    pub stacks: Vec<String>,
     /// A value for a `NoEcho` parameter, which CloudFormation masks
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "STACK:NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
@@ -51,15 +43,10 @@ pub struct Adopt {
 }
 
 impl Adopt {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let wanted = select::Deployed {
-            names: &self.stacks,
-            region: self.region.as_deref(),
-            all: false,
-            options: &AppOptions::default(),
-        };
-        let (runs, app) = wanted.in_cloudformation(&client, output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let (runs, app) =
+            Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
         let all: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
         let mut obstacles = Vec::new();
         for stacks in runs {
@@ -70,7 +57,7 @@ impl Adopt {
                 stacks.stacks.join(", ")
             );
             let confirmation = Confirmation { question: &question, is_agreed: self.yes };
-            match Box::pin(plan_and_run(&client, &input, confirmation, output, terminal)).await {
+            match Box::pin(plan_and_run(&client, &input, confirmation, config, terminal)).await {
                 Ok(()) => {}
                 // A dry run lists the obstacles of all regions.
                 Err(error) if self.dry_run => obstacles.push(error),
@@ -174,20 +161,20 @@ pub async fn plan_and_run(
     client: &Client,
     input: &DeployRequest,
     confirmation: Confirmation<'_>,
-    output: &Output,
+    config: &Config,
     terminal: &Terminal,
 ) -> Result<()> {
-    if output.print {
-        print::start(output, terminal, client, Machine::Deploy, &json!(input));
+    if config.print {
+        print::start(config, terminal, client, Machine::Deploy, &json!(input));
         return Ok(());
     }
     if confirmation.is_agreed && !input.start.options.dry_run {
-        match run(client, input, output, terminal).await {
+        match run(client, input, config, terminal).await {
             Err(error) if saved_plans::is_demanded_by(&error) => {}
             ended => return ended,
         }
     }
-    Box::pin(run_after_plan(client, input, confirmation, output, terminal)).await
+    Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
 }
 
 /// Prints the plan of a run without an app, and deploys it if it may be.
@@ -195,7 +182,7 @@ pub async fn run_after_plan(
     client: &Client,
     input: &DeployRequest,
     confirmation: Confirmation<'_>,
-    output: &Output,
+    config: &Config,
     terminal: &Terminal,
 ) -> Result<()> {
     let mut planned = dry_run(client, input, terminal).await?;
@@ -212,7 +199,7 @@ pub async fn run_after_plan(
             return Err(refusal.map_or_else(unconfirmed, Error::from));
         }
         if confirmation.is_agreed {
-            return run(client, input, output, terminal).await;
+            return run(client, input, config, terminal).await;
         }
         if !terminal.confirm(confirmation.question)? {
             return Ok(());
@@ -225,13 +212,13 @@ pub async fn run_after_plan(
                 started_by: input.start.started_by.clone(),
                 ..StartDeploy::default()
             };
-            return run(client, &of_plan.into(), output, terminal).await;
+            return run(client, &of_plan.into(), config, terminal).await;
         }
 
         // Somebody else may have deployed while the question was open.
         let latest = dry_run(client, input, terminal).await?;
         if latest.shown() == planned.shown() {
-            return run(client, input, output, terminal).await;
+            return run(client, input, config, terminal).await;
         }
         terminal.note("something has changed since the plan was made, so it is shown again");
         planned = latest;
@@ -247,131 +234,9 @@ async fn dry_run(client: &Client, input: &DeployRequest, terminal: &Terminal) ->
 }
 
 /// Starts a deploy, and prints its result.
-pub async fn run(client: &Client, input: &DeployRequest, output: &Output, terminal: &Terminal) -> Result<()> {
+pub async fn run(client: &Client, input: &DeployRequest, config: &Config, terminal: &Terminal) -> Result<()> {
     let execution = client.start(Machine::Deploy, &json!(input)).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
-    terminal.print(&show::result(&ended, output.json, terminal));
+    terminal.print(&show::result(&ended, config.json, terminal));
     Ok(())
-}
-
-#[derive(Args)]
-pub struct Import {
-    #[command(flatten)]
-    pub planning: PlanArguments,
-    /// The ids of the resources, as `cdk import --record-resource-mapping` writes them. Without it, you are prompted for them
-    #[arg(long, short = 'm', value_name = "FILE")]
-    resource_mapping: Option<PathBuf>,
-    /// Skips the confirmation prompt
-    #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
-    yes: bool,
-}
-
-impl Import {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let mut request = Box::pin(self.planning.request(output, terminal)).await?;
-        let mut ids = match request.input.adopt.take() {
-            Some(Adoption::Resources(ids)) => ids,
-            _ => Map::new(),
-        };
-        if let Some(file) = &self.resource_mapping {
-            let stack = only_stack(&request)?;
-            let mapping = read_json(file)?;
-            let types = request.resource_types(&stack)?;
-            let listed = listed_ids(&mapping, &types).map_err(|why| unusable(file, &why))?;
-            ids.extend(
-                listed.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
-            );
-        } else if ids.is_empty() && terminal.can_ask() && !output.print {
-            ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
-        }
-        if ids.is_empty() {
-            return Err(Error::of(Code::InvalidInput, "no resource is named that could be imported")
-                .hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"));
-        }
-        request.input.adopt = Some(Adoption::Resources(ids));
-        if output.print {
-            request.print(output, terminal);
-            return Ok(());
-        }
-        // Unlike `cdk import`, this also deploys the other changes of the app.
-        let approver = Approver {
-            approval: Some(Approval::AnyChange),
-            is_agreed: self.yes,
-            is_installation_proven: false,
-        };
-        let ended = Box::pin(deploy(&mut request, approver, terminal)).await?.succeeded()?;
-        terminal.print(&show::result(&ended, output.json, terminal));
-        Ok(())
-    }
-}
-
-/// Returns the stack to which a mapping file belongs.
-fn only_stack(request: &Request) -> Result<String> {
-    let mut stacks = request.input.stacks.clone();
-    if let Some(app) = request.app.as_ref()
-        && stacks.is_empty()
-    {
-        stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
-    }
-    let error = || Error::of(Code::InvalidInput, "a mapping file is about one stack").hint("name that stack");
-    <[String; 1]>::try_from(stacks).map(|[stack]| stack).map_err(|_| error())
-}
-
-/// Returns the ids by the logical ids, or what is wrong with the mapping. `types` are by the logical ids too.
-fn listed_ids<'m>(
-    mapping: &'m Value,
-    types: &BTreeMap<String, String>,
-) -> std::result::Result<Vec<(&'m String, String)>, String> {
-    const FORM: &str = r#"it must have the form {"LogicalId": {"BucketName": "files"}}"#;
-
-    let mut ids = Vec::new();
-    for (logical_id, parts) in mapping.as_object().ok_or(FORM)? {
-        let parts = parts.as_object().filter(|parts| parts.values().all(Value::is_string)).ok_or(FORM)?;
-
-        // The parts of an identifier have the order of the schema, whichever the file has.
-        let mut names: Vec<String> = parts.keys().cloned().collect();
-        if parts.len() > 1
-            && let Some(schema) = types.get(logical_id).and_then(|type_name| schema::lookup(type_name))
-        {
-            names = schema.primary_identifier.iter().map(ToString::to_string).collect();
-        }
-
-        let values: Option<Vec<&str>> = names.iter().map(|name| parts.get(name)?.as_str()).collect();
-        let values =
-            values.ok_or_else(|| format!("`{logical_id}` is identified by {}", names.join(" and ")))?;
-        ids.push((logical_id, values.join("|")));
-    }
-    Ok(ids)
-}
-
-/// Asks for the id of each resource that a deploy would create.
-async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<String, Value>> {
-    let planned = request.plan(terminal).await?.succeeded()?;
-    let mut ids = Map::new();
-    for plan in planned.shown() {
-        for resource in plan.resources.iter().filter(|resource| resource.is(Operation::Create)) {
-            let name = format!("{}:{}", plan.stack, resource.id);
-            let id = terminal
-                .ask(&format!("The id of {name} ({}), or leave empty to create it: ", resource.type_name))?;
-            ids.extend((!id.is_empty()).then(|| (name, json!(id))));
-        }
-    }
-    Ok(ids)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_order_of_the_keys_in_a_mapping_does_not_matter() {
-        let types = [("Stage".to_owned(), "AWS::ApiGateway::Stage".to_owned())].into();
-        let id = |parts: Value| listed_ids(&json!({ "Stage": parts }), &types).map(|mut ids| ids.remove(0).1);
-
-        assert_eq!(id(json!({ "RestApiId": "a1", "StageName": "prod" })).unwrap(), "a1|prod");
-        assert_eq!(id(json!({ "StageName": "prod", "RestApiId": "a1" })).unwrap(), "a1|prod");
-        assert!(
-            id(json!({ "Name": "prod", "RestApiId": "a1" })).unwrap_err().contains("RestApiId and StageName")
-        );
-    }
 }

@@ -2,12 +2,13 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use cdkd_client::{Error, Result};
+use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::accounts::{Accounts, split};
+use cdkd_core::assembly::choice::Documents;
 use cdkd_core::assembly::manifest::{ArtifactKind, Manifest};
 use cdkd_core::assembly::path::resolve;
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
@@ -16,14 +17,16 @@ use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::json::to_utf8;
 use clap::Args;
-use serde_json::json;
 use tempfile::TempDir;
 
-use crate::Output;
+use crate::app_argument::is_assembly;
 use crate::app_folder::{self, DEFAULT_OUTPUT, is_app};
+use crate::config::Config;
 use crate::relay::{self, Relayed};
-use crate::settings::{Settings, unusable, variable};
+use crate::settings::{Settings, unusable};
 use crate::stage::Stage;
+use crate::synthesis::Runner;
+use crate::synthesis::cli::{self, CliCommand};
 use crate::terminal::Terminal;
 
 /// The flags with which the CDK command line tool finds and runs an app.
@@ -34,7 +37,7 @@ pub struct AppOptions {
     pub app: Option<String>,
     /// A context value for the app
     #[arg(long, short, global = true, value_name = "KEY=VALUE")]
-    context: Vec<String>,
+    pub context: Vec<String>,
     /// The folder into which the app is synthesized; by default `cdk.out`
     #[arg(long, short, global = true, value_name = "FOLDER")]
     output: Option<PathBuf>,
@@ -58,45 +61,14 @@ pub struct App {
     temporary: Option<Arc<TempDir>>,
 }
 
-fn is_assembly(path: &Path) -> bool {
-    path.join("manifest.json").is_file()
-        || path.is_file() && path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("zip"))
-}
-
-/// Says how to deploy a template that belongs to no app.
-fn refuse_template(path: &Path) -> Result<()> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let is_template = ["json", "yaml", "yml", "template"].iter().any(|known| extension == *known);
-    if !is_template || !path.is_file() || [CDK_JSON, "manifest.json"].contains(&name.as_ref()) {
-        return Ok(());
-    }
-    let stack = json!({
-        "type": "aws:cloudformation:stack",
-        "environment": "aws://unknown-account/unknown-region",
-        "properties": { "templateFile": name },
-    });
-    let manifest = json!({ "version": "36.0.0", "artifacts": { "MyStack": stack } });
-    let message = format!("`{}` is a template, and not an app or a cloud assembly", path.display());
-    Err(Error::of(Code::AppNotFound, message).hint(format!(
-        "put it into a folder with this `manifest.json`, in which `MyStack` is the name of the stack, and name that folder: {manifest}"
-    )))
-}
-
 impl App {
-    /// Reads the arguments of a command. The first one may be an app or an assembly, and all others name stacks.
-    pub fn find(names: &[String], options: &AppOptions) -> Result<Self> {
-        names.first().map_or(Ok(()), |first| refuse_template(first.as_ref()))?;
-        let (path, stacks) = match names.split_first() {
-            Some((first, stacks)) if is_app(first.as_ref()) || is_assembly(first.as_ref()) => {
-                (PathBuf::from(first), stacks)
-            }
-            _ => (PathBuf::from("."), names),
-        };
-        let is_named_assembly = stacks.len() < names.len() && !is_app(&path);
-        let app = options.app.clone().or_else(|| if is_named_assembly { None } else { variable("CDK_APP") });
+    /// Finds the app or the assembly at a path, or else that in the current folder.
+    pub fn find(path: Option<&Path>, stacks: &[String], options: &AppOptions) -> Result<Self> {
+        let is_named_assembly = path.is_some_and(|path| !is_app(path));
+        let path = path.unwrap_or(Path::new(".")).to_owned();
         let stacks = stacks.to_vec();
-        let options = AppOptions { app, ..options.clone() };
+        let options = options.clone();
+
         let assembly = match &options.app {
             Some(_) if is_named_assembly => return Err(conflict("`--app`", &path)),
             Some(app) if is_assembly(app.as_ref()) => PathBuf::from(app),
@@ -108,9 +80,7 @@ impl App {
             }
             _ => return Self::of_source(path, stacks, options),
         };
-        if !options.context.is_empty() || options.output.is_some() {
-            return Err(conflict("`--context` and `--output`", &assembly));
-        }
+
         let stage = Stage::at(&assembly);
         let is_whole_stage = stage.is_some() && stacks.is_empty();
         let (assembly, stacks) = match stage {
@@ -164,7 +134,7 @@ impl App {
                 temporary: None,
             });
         }
-        let assembly = match options.output.clone().or_else(|| variable("CDK_OUTPUT").map(PathBuf::from)) {
+        let assembly = match options.output.clone() {
             Some(given) => given,
             None => source.join(settings.text("output")?.unwrap_or_else(|| DEFAULT_OUTPUT.to_owned())),
         };
@@ -186,42 +156,21 @@ impl App {
         Ok(opted_out(None, std::fs::read(self.settings.folder.join(CDK_JSON)).ok().as_deref())?)
     }
 
-    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. `region` is that
-    /// of the stacks which name none.
-    pub fn list(&mut self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
+    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing.
+    pub fn list(&mut self, client: Option<&Client>, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
-        terminal.note(&format!("synthesizing {}", source.display()));
+        terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));
 
         // Such an assembly cannot be deployed, so it must not take the place of one that can.
         let folder =
             TempDir::with_prefix("cdkd-list-").map_err(|error| unusable(&env::temp_dir(), &error))?;
         self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
-        self.list_with(region, output, Relayed::Errors)
+        Runner { app: self, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
     }
 
-    /// Runs `cdk ls`, which overwrites the assembly.
-    pub fn list_with(&self, region: Option<&str>, output: &Output, relayed: Relayed) -> Result<()> {
-        let mut list = self.cdk(&["ls"], region, output)?;
-        // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.
-        list.arg("--ci=false").stdout(Stdio::null());
-        relay::run(list, relayed)
-    }
-
-    /// Runs `cdk synth` with these further arguments.
-    pub fn synthesize(&self, arguments: &[String], region: Option<&str>, output: &Output) -> Result<()> {
-        // The standard output is for the result of this command.
-        relay::run(self.synth_command(arguments, region, output)?, Relayed::Both)
-    }
-
-    pub fn synth_command(
-        &self,
-        arguments: &[String],
-        region: Option<&str>,
-        output: &Output,
-    ) -> Result<Command> {
-        let mut synth = self.cdk(&["synth", "--quiet"], region, output)?;
-        synth.args(arguments);
-        Ok(synth)
+    /// Returns when the manifest of the assembly was written.
+    pub fn synthesized_at(&self) -> Option<SystemTime> {
+        self.assembly.join("manifest.json").metadata().and_then(|file| file.modified()).ok()
     }
 
     /// Returns the command with which CDK runs the app.
@@ -229,47 +178,13 @@ impl App {
         self.options.app.clone().or_else(|| self.settings.text("app").ok()?)
     }
 
-    /// Returns the same app with another command.
-    pub fn with_command(&self, command: String) -> Self {
-        let mut app = self.clone();
-        app.options.app = Some(command);
-        app
-    }
-
     /// Runs `cdk synth` for the stacks, which prints their templates.
-    pub fn print_templates(&self, output: &Output) -> Result<()> {
+    pub fn print_templates(&self, config: &Config) -> Result<()> {
         let mut arguments = vec!["synth"];
         arguments.extend(self.stacks.iter().map(String::as_str));
-        arguments.extend(output.quiet.then_some("--quiet"));
-        arguments.extend(output.json.then_some("--json"));
-        relay::run(self.cdk(&arguments, None, output)?, Relayed::Errors)
-    }
-
-    /// Returns a command of the CDK command line tool of the app, or of that on the path.
-    fn cdk(&self, arguments: &[&str], region: Option<&str>, output: &Output) -> Result<Command> {
-        let Some(source) = &self.source else { return Err(conflict("`synth`", &self.assembly)) };
-        let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
-        let own = source.join("node_modules/.bin").join(name);
-        let own = own.canonicalize().ok().filter(|own| own.is_file());
-        let program = own.or_else(|| on_path(name)).ok_or_else(|| {
-            Error::of(Code::SynthesisFailed, "the CDK CLI is not installed")
-                .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
-        })?;
-        let mut synth = Command::new(program);
-        synth.current_dir(source).args(arguments).envs(region.map(|region| ("AWS_REGION", region)));
-        // The tool would take the profile of the settings, unless it is told another one, or an empty one for none.
-        if self.settings.text("profile")? != output.profile {
-            synth.args(["--profile", output.profile.as_deref().unwrap_or_default()]);
-        }
-        // The tool has more ways to choose the folder. If it chose another one, an earlier assembly would be deployed.
-        let folder = std::path::absolute(&self.assembly).map_err(|error| unusable(&self.assembly, &error))?;
-        synth.arg("--output").arg(folder).env_remove("CDK_OUTPUT");
-        // The tool takes each variable that begins with `CDK` for a flag, and would warn of this one, which `npx cdkdctl` sets.
-        synth.env_remove("CDKD_PACKAGE");
-        synth.args(self.options.app.iter().flat_map(|app| ["--app", app]));
-        synth.args(self.options.context.iter().flat_map(|value| ["--context", value]));
-        synth.args(output.verbose.then_some("--verbose")).args(&output.for_cdk);
-        Ok(synth)
+        arguments.extend(config.quiet.then_some("--quiet"));
+        arguments.extend(config.json.then_some("--json"));
+        relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors)
     }
 
     /// Returns the content of the assembly if it is a zip. One that the service would not open is refused.
@@ -290,10 +205,7 @@ impl App {
     /// Returns the runs for a request that concerns other accounts. `zip` is what [`Self::zip`] has returned.
     pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Option<Accounts> {
         // The run says what is wrong with an assembly.
-        let zip = zip.map(ZipBytes::new).transpose().ok()?;
-        split(&self.stacks_in(zip.as_ref()).ok()?, request, &|path| {
-            self.document(zip.as_ref(), path).ok().flatten()
-        })
+        self.inspect(zip, |assembly, documents| split(assembly, request, documents)).ok()?
     }
 
     /// Reads the stacks that a request selects, with their templates.
@@ -301,6 +213,16 @@ impl App {
         let zip = self.zip()?;
         let zip = zip.as_deref().map(ZipBytes::new).transpose()?;
         Ok(AssemblyReader::read(request, |path| self.document(zip.as_ref(), path).ok().flatten())?)
+    }
+
+    /// Calls a function with the stacks of the synthesized app, and with access to its documents.
+    pub fn inspect<T>(
+        &self,
+        zip: Option<&[u8]>,
+        inspect: impl FnOnce(&Assembly, Documents<'_>) -> T,
+    ) -> Result<T> {
+        let zip = zip.map(ZipBytes::new).transpose()?;
+        Ok(inspect(&self.stacks_in(zip.as_ref())?, &|path| self.document(zip.as_ref(), path).ok().flatten()))
     }
 
     /// Reads a document of an assembly that is a folder.
@@ -348,20 +270,4 @@ fn conflict(argument: &str, assembly: &Path) -> Error {
 pub fn on_path(name: &str) -> Option<PathBuf> {
     let folders = env::var_os("PATH")?;
     env::split_paths(&folders).map(|folder| folder.join(name)).find(|program| program.is_file())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_argument_may_be_an_app() {
-        let app = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/apps/webapp/cdk.out");
-        let find = |names: &[&str]| {
-            App::find(&names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>(), &AppOptions::default())
-        };
-        let named = find(&[app, "WebApp"]).unwrap();
-        assert_eq!((named.assembly.to_str(), named.stacks), (Some(app), vec!["WebApp".to_owned()]));
-        assert_eq!(find(&["WebApp"]).unwrap_err().code, "AppNotFound");
-    }
 }

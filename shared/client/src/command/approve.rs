@@ -262,7 +262,7 @@ async fn plan_and_deploy(
     }
 }
 
-async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
+pub async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
     let of_plan = of_plan(&request.input, id);
     let input = std::mem::replace(&mut request.input, of_plan);
     let ended = request.deploy(terminal).await;

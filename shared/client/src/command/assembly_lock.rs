@@ -1,41 +1,60 @@
-//! Keeps the CDK CLI from synthesizing into an assembly while a command reads it.
+//! Keeps the CDK CLI from synthesizing into an assembly while a command reads or writes it.
 //!
 //! These are CDK's own locks. A writer has the file `synth.lock`, and each reader a file `read.PID.NUMBER.lock`. They contain the id of
 //! their process, and count only while that is running.
 
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 
-/// A read lock, which ends when this value is dropped.
-pub struct ReadLock(Option<PathBuf>);
+const OF_WRITER: &str = "synth.lock";
 
-impl ReadLock {
+/// A lock, which ends when this value is dropped.
+pub struct AssemblyLock(Option<PathBuf>);
+
+impl AssemblyLock {
     /// Locks the folder of an assembly. Fails while another process synthesizes into it.
-    pub fn acquire(folder: &Path) -> Result<Self> {
+    pub fn for_reading(folder: &Path) -> Result<Self> {
         let process = std::process::id();
         let file = folder.join(format!("read.{process}.1.lock"));
         // A zip or a read-only folder gets no lock. The upload still notices if a file changes.
         let lock = Self(fs::write(&file, process.to_string()).is_ok().then_some(file));
 
         // The lock is written first, so that a writer which starts now either sees it, or is seen here.
-        let writer =
-            fs::read_to_string(folder.join("synth.lock")).ok().and_then(|text| text.trim().parse().ok());
-        match writer {
-            Some(writer) if is_running(writer) => {
+        match running_owner(&folder.join(OF_WRITER)) {
+            Some(writer) => {
                 let message = format!("the process {writer} is synthesizing into `{}`", folder.display());
                 Err(Error::of(Code::FileUnusable, message).hint(
                     "wait for that command or end it, or synthesize into another folder with `--output`",
                 ))
             }
-            _ => Ok(lock),
+            None => Ok(lock),
         }
+    }
+
+    /// Locks the folder for a synthesis. Returns `None` if another process may use it, which is left for the CLI to report.
+    pub fn for_writing(folder: &Path) -> Option<Self> {
+        let path = folder.join(OF_WRITER);
+        fs::create_dir_all(folder).ok()?;
+        let mut file = fs::File::create_new(&path).ok()?;
+        let lock = Self(Some(path));
+        write!(file, "{}", std::process::id()).ok()?;
+
+        let is_reader = |entry: fs::DirEntry| {
+            entry.file_name().to_string_lossy().starts_with("read.") && running_owner(&entry.path()).is_some()
+        };
+        (!fs::read_dir(folder).ok()?.flatten().any(is_reader)).then_some(lock)
     }
 }
 
-impl Drop for ReadLock {
+fn running_owner(lock: &Path) -> Option<u32> {
+    fs::read_to_string(lock).ok()?.trim().parse().ok().filter(|process| is_running(*process))
+}
+
+impl Drop for AssemblyLock {
     fn drop(&mut self) {
         if let Some(file) = &self.0 {
             let _may_be_gone = fs::remove_file(file);
@@ -71,7 +90,7 @@ mod tests {
             [(std::process::id().to_string(), true), (i32::MAX.to_string(), false), (String::new(), false)]
         {
             fs::write(folder.path().join("synth.lock"), &writer).unwrap();
-            assert_eq!(ReadLock::acquire(folder.path()).is_err(), is_refused, "{writer}");
+            assert_eq!(AssemblyLock::for_reading(folder.path()).is_err(), is_refused, "{writer}");
             assert_eq!(fs::read_dir(&folder).unwrap().count(), 1, "the read lock is gone");
         }
     }

@@ -9,17 +9,19 @@ use clap::Args;
 use serde_json::json;
 
 use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::Deployed;
 use crate::follow::{Ended, folder_of, look_on, stacks_of_run};
 use crate::leave::has_begun;
 use crate::rollback::Rollback;
 use crate::terminal::Terminal;
-use crate::{Output, print, select, show};
+use crate::{print, show};
 
 #[derive(Args)]
 pub struct Cancel {
     /// The name of the run, a prefix of it, its ARN, or one of its stacks; defaults to the only run in progress
     #[arg(value_name = "RUN | STACK")]
-    target: Option<String>,
+    pub target: Option<String>,
 }
 
 /// A deploy or destroy that has not ended.
@@ -50,13 +52,24 @@ impl Running {
 }
 
 impl Cancel {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let stack = self.target.as_deref().and_then(|target| select::stack_argument(target).ok());
-        let run = choose(running(&client).await?, self.target.as_deref(), stack.as_deref())?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let runs = running(&client).await?;
+
+        // The name of a run needs no app.
+        let is_run = |target: &String| {
+            runs.iter()
+                .any(|run| [&run.execution.arn, run.execution.name(), run.name()].contains(&target.as_str()))
+        };
+        let mut stack = None;
+        if !runs.is_empty() && !self.target.as_ref().is_none_or(is_run) {
+            stack = Some(Deployed { client: &client, config, terminal }.name().await?.0);
+        }
+
+        let run = choose(runs, self.target.as_deref(), stack.as_deref())?;
         let execution = &run.execution.arn;
-        if output.print {
-            print::command(output, terminal, &aws_command(&client, &run));
+        if config.print {
+            print::command(config, terminal, &aws_command(&client, &run));
             return Ok(());
         }
 
@@ -80,7 +93,7 @@ impl Cancel {
         }
 
         let ended = Box::pin(look_on(&client, execution, terminal)).await?;
-        Box::pin(conclude(&client, &run, ended, output, terminal)).await
+        Box::pin(conclude(&client, &run, ended, config, terminal)).await
     }
 }
 
@@ -159,7 +172,7 @@ async fn conclude(
     client: &Client,
     run: &Running,
     ended: Ended,
-    output: &Output,
+    config: &Config,
     terminal: &Terminal,
 ) -> Result<()> {
     let summaries: Vec<_> = ended.view.stacks.iter().map(|stack| &stack.summary).collect();
@@ -167,7 +180,7 @@ async fn conclude(
     let stacks: Vec<RecordKey> =
         if is_deploy { cancellation::to_roll_back(summaries.iter().copied()) } else { Vec::new() };
     let command = (!stacks.is_empty()).then(|| rollback::command(&stacks, run.name()));
-    if !output.json && !summaries.is_empty() {
+    if !config.json && !summaries.is_empty() {
         terminal.print(show::result(&ended, false, terminal).trim_end());
     }
 
@@ -186,7 +199,7 @@ async fn conclude(
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "is cancelled, and what it had not published is undone",
     };
-    if output.json {
+    if config.json {
         let Execution { arn, .. } = &run.execution;
         let is_cancelled = ended.error.is_some();
         let result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": command });
@@ -198,7 +211,7 @@ async fn conclude(
     let Some(command) = command else { return Ok(()) };
     terminal.print(&format!("This command undoes the stacks that were through already:\n{command}"));
     if terminal.can_ask() && terminal.ask("Run it now? [y/N] ")?.to_lowercase().starts_with('y') {
-        return Box::pin(Rollback::before_run(&stacks, run.execution.name()).run(output, terminal)).await;
+        return Box::pin(Rollback::before_run(client, &stacks, run.execution.name(), config, terminal)).await;
     }
     Ok(())
 }

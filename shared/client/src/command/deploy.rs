@@ -5,7 +5,6 @@ use std::num::NonZero;
 use std::path::PathBuf;
 
 use cdkd_client::{Client, Error, Machine, Result};
-use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
 use cdkd_core::name::RecordKey;
@@ -14,20 +13,21 @@ use cdkd_core::run::rollback;
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
 use clap::Args;
 
-use crate::approve::{Approver, LEVELS, deploy, level};
+use crate::approve::{Approver, deploy, level};
+use crate::config::Config;
 use crate::follow::follow;
 use crate::plan::Plan;
 use crate::request::{PlanArguments, Request, StackSelection};
-use crate::settings::{Settings, variable, write};
-use crate::standby::Standby;
+use crate::settings::write;
+use crate::synthesis::Standby;
 use crate::terminal::Terminal;
 use crate::watch::watch;
-use crate::{Output, show};
+use crate::{extra_stacks, show};
 
 const FORCE: &str = "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, \
     and `cdkdctl drift --revert` undoes manual changes.";
-const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda, \
-    keeps the state accurate, and can be rolled back.";
+const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda. \
+    Unlike CDK's hotswap, this one also deploys all other changes.";
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
@@ -72,16 +72,22 @@ pub struct Deploy {
     supersede: bool,
     /// Writes the outputs of the stacks to a file, as the CDK CLI does
     #[arg(long, short = 'O', value_name = "FILE")]
-    outputs_file: Option<PathBuf>,
+    pub outputs_file: Option<PathBuf>,
     /// Deploys again whenever files of the app change, as `watch` does
     #[arg(long)]
     watch: bool,
     /// Does not show the logs of Lambda functions in watch mode
     #[arg(long)]
     pub no_logs: bool,
-    /// Accepted, but not needed: each deploy updates code directly
-    #[arg(long, alias = "hotswap-fallback")]
+    /// Refuses the loss of data as `watch` does; each deploy updates code directly
+    #[arg(long)]
     hotswap: bool,
+    /// Accepted, but not needed
+    #[arg(long)]
+    hotswap_fallback: bool,
+    /// Succeeds if the app has no stacks
+    #[arg(long)]
+    ignore_no_stacks: bool,
     #[arg(skip)]
     has_run: Cell<bool>,
 }
@@ -91,37 +97,39 @@ impl Deploy {
         Self { watch: true, ..self }
     }
 
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.force {
             terminal.note(FORCE);
         }
-        if self.hotswap {
+        if self.hotswap || self.hotswap_fallback {
             terminal.note(HOTSWAP);
         }
         if self.watch {
-            Box::pin(watch(&self, output, terminal)).await
+            Box::pin(watch(&self, config, terminal)).await
         } else if self.dry_run {
-            Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(output, terminal)).await
+            Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(config, terminal)).await
         } else {
-            Box::pin(self.once(&Standby::default(), None, output, terminal)).await.map(drop)
+            Box::pin(self.once(&Standby::default(), None, config, terminal)).await.map(drop)
         }
     }
 
-    /// Deploys, and prints what became of it. Returns the client and the result of the run, unless only commands are printed.
+    /// Deploys, and prints what became of it. Returns the client and the result of the run, if there was one.
     /// `earlier` is the client with which this command has deployed before.
     pub async fn once(
         &self,
         standby: &Standby,
         earlier: Option<&Client>,
-        output: &Output,
+        config: &Config,
         terminal: &Terminal,
     ) -> Result<Option<(Client, ResultView)>> {
         let mut request = match self.plan.clone() {
-            Some(id) => Box::pin(self.planning.request_of_plan(id, output, terminal)).await?,
-            None => Box::pin(self.planning.request_with(standby, output, terminal)).await?,
+            Some(id) => Box::pin(self.planning.request_of_plan(id, config, terminal)).await?,
+            None => match Box::pin(self.request_of_app(standby, config, terminal)).await? {
+                Some(request) => request,
+                None => return Ok(None),
+            },
         };
-        let outputs_file = request.setting(|settings| self.outputs_file(settings))?;
-        let mut approver = self.complete(&mut request)?;
+        let mut approver = self.complete(&mut request, config);
         approver.is_installation_proven = earlier.is_some_and(|earlier| {
             earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
@@ -129,62 +137,85 @@ impl Deploy {
             // Even a run that has failed may have replaced these resources, and they may have data by now.
             request.input.recreate.clear();
         }
-        // Saving a file is no consent to the loss of data.
-        if self.watch && !approver.asks(terminal) {
+        // Saving a file is no consent to the loss of data, and CDK's hotswap deletes nothing.
+        if (self.watch || self.hotswap) && !approver.asks(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
         }
-        if output.print {
+        if config.print {
             request.input.options.require_approval = approver.demanded();
-            request.print(output, terminal);
+            request.print(config, terminal);
             return Ok(None);
         }
         if !self.watch {
             Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         }
+        if !self.has_run.get() {
+            Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
+        }
+
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         self.has_run.set(true);
         let outputs = show::outputs_of_stacks(&ended.view);
-        let written = outputs_file.map_or(Ok(()), |file| write(&file, &format!("{outputs:#}\n")));
+        let written =
+            self.outputs_file.as_ref().map_or(Ok(()), |file| write(file, &format!("{outputs:#}\n")));
         if let Some(error) = ended.error {
             // What became of each stack stands before the reason, which is the last thing that people see.
             terminal.note(show::summary(&ended.view, terminal).trim_end());
             let run = ended.result["run"]["name"].as_str().unwrap_or_default();
             return Err(Box::pin(after_rollback(&request.client, run, error, terminal)).await);
         }
-        terminal.print(&show::result(&ended, output.json, terminal));
+        terminal.print(&show::result(&ended, config.json, terminal));
         written.map(|()| Some((request.client, ended.view)))
     }
 
-    /// Returns the file for the outputs. A flag wins over `cdk.json`.
-    pub fn outputs_file(&self, settings: &Settings) -> Result<Option<PathBuf>> {
-        let of_settings = settings.text("outputsFile")?.map(|file| settings.folder.join(file));
-        Ok(self.outputs_file.clone().or(of_settings))
+    /// Returns `None` for an app without stacks, if that is to be no error.
+    async fn request_of_app(
+        &self,
+        standby: &Standby,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<Option<Request>> {
+        let app = config.app()?;
+        let before = app.synthesized_at();
+        let request = self.planning.request_with(standby, config, terminal).await;
+
+        // `cdk synth` fails for such an app, so only the assembly tells it from a broken one.
+        let is_current = app.source.is_none() || app.synthesized_at() != before;
+        if self.ignore_no_stacks
+            && is_current
+            && app.all_stacks().is_ok_and(|assembly| assembly.stacks.is_empty())
+        {
+            terminal.print(if config.json {
+                show::NO_STACKS
+            } else {
+                "the app has no stacks, so nothing is deployed"
+            });
+            return Ok(None);
+        }
+        request.map(Some)
     }
 
-    /// Adds how the plan is carried out, and returns who approves it. A flag wins over `cdk.json`.
-    fn complete(&self, request: &mut Request) -> Result<Approver> {
-        let approval = request.setting(|settings| settings.get("requireApproval", LEVELS))?;
-        let rollback = request.setting(|settings| settings.get("rollback", "true or false"))?;
-        let of_environment = variable("CDK_REQUIRE_APPROVAL").map(|text| level(&text)).transpose();
-        let of_environment = of_environment
-            .map_err(|why| Error::of(Code::InvalidInput, format!("CDK_REQUIRE_APPROVAL: {why}")))?;
+    /// Adds how the plan is carried out, and returns who approves it.
+    fn complete(&self, request: &mut Request, config: &Config) -> Approver {
         request.no_early_creates = self.no_early_creates;
         let options = &mut request.input.options;
-        options.rollback = !self.no_rollback && (self.rollback || rollback != Some(false));
+        options.rollback = !self.no_rollback;
         options.wait = if self.settled { Wait::Settled } else { Wait::Usable };
         options.stack_concurrency = self.stack_concurrency;
         options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
-        // As for a destroy, only the command line can say that nobody has to agree to the end of a stack.
+        // As for a destroy, a general setting for approvals does not cover the end of a stack.
         let of_prune = self.planning.prune.then_some(Approval::Destructive);
-        let of_settings = of_environment
-            .or(approval)
-            .filter(|setting| of_prune.is_none() || *setting == Approval::AnyChange);
-        Ok(Approver {
-            approval: self.require_approval.or(of_settings).or(of_prune),
+        let counts = |approval: &Approval| {
+            of_prune.is_none()
+                || *approval == Approval::AnyChange
+                || config.is_on_command_line("require-approval")
+        };
+        Approver {
+            approval: self.require_approval.filter(counts).or(of_prune),
             is_agreed: self.yes,
             is_installation_proven: false,
-        })
+        }
     }
 }
 
@@ -211,17 +242,17 @@ async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Ter
     error.hint(hint)
 }
 
-pub async fn publish_assets(selection: &StackSelection, output: &Output, terminal: &Terminal) -> Result<()> {
+pub async fn publish_assets(selection: &StackSelection, config: &Config, terminal: &Terminal) -> Result<()> {
     let mut input = StartDeploy::default();
     input.options.publish_only = true;
-    let mut request = Box::pin(selection.request(input, &Standby::default(), output, terminal)).await?;
-    if output.print {
-        request.print(output, terminal);
+    let mut request = Box::pin(selection.request(input, &Standby::default(), config, terminal)).await?;
+    if config.print {
+        request.print(config, terminal);
         return Ok(());
     }
     let ended = Box::pin(request.deploy(terminal)).await?.succeeded()?;
-    terminal.print(&show::result(&ended, output.json, terminal));
-    if !output.json {
+    terminal.print(&show::result(&ended, config.json, terminal));
+    if !config.json {
         let AssetCounts { published, skipped } = ended.view.counts;
         terminal.print(&format!("assets: {published} published, {skipped} there already"));
     }

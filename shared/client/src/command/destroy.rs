@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 
-use cdkd_client::{Client, Consumer, DeployedResource, Error, Machine, Result};
+use cdkd_client::{Client, Consumer, DeployedResource, Error, InCloudFormation, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::constructs::Construct;
@@ -25,13 +25,13 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::account::connect;
-use crate::app::AppOptions;
+use crate::config::Config;
+use crate::deployed::{Deployed, Existing, Stacks, logical_ids, resources_of};
 use crate::follow::{Ended, follow, follow_with};
 use crate::readers::OutputReads;
 use crate::region_runs::NamedStacks;
-use crate::select::{Deployed, Stacks, logical_ids, resources_of};
 use crate::terminal::{Color, Terminal};
-use crate::{Output, print, saved_plans, show};
+use crate::{print, saved_plans, show};
 
 /// How many resources without data of a stack are listed before it is destroyed.
 const LISTED: usize = 20;
@@ -39,23 +39,17 @@ const LISTED: usize = 20;
 #[derive(Args, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Destroy {
-    /// The names of stacks, or construct paths and patterns, which are looked up in the app
-    #[arg(required_unless_present = "all")]
-    stacks: Vec<String>,
-    #[command(flatten)]
-    app: AppOptions,
+    /// The names of stacks, or construct paths and patterns, which are looked up in the app. An app with one stack needs none
+    pub stacks: Vec<String>,
     /// Selects all stacks of the app that are not in a stage
     #[arg(long)]
-    all: bool,
+    pub all: bool,
     /// Destroys only the named stacks, as cdkd always does
     #[arg(long, short)]
     exclusively: bool,
     /// How many stacks are destroyed at the same time; 40 is the default, and a higher number counts as 40
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
     stack_concurrency: Option<NonZero<u32>>,
-    /// The region of the stacks, if they are deployed in more than one
-    #[arg(long)]
-    region: Option<String>,
     /// Leaves this resource in AWS, and any with the same logical id in the other stacks
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     retain: Vec<String>,
@@ -77,21 +71,29 @@ pub struct Destroy {
     /// Skips the confirmation prompt
     #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
     yes: bool,
+    /// The region of the stacks of one run, if they have one in common.
+    #[arg(skip)]
+    region: Option<String>,
 }
 
 impl Destroy {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let selection = Deployed {
-            names: &self.stacks,
-            region: self.region.as_deref(),
-            all: self.all,
-            options: &self.app,
-        };
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
         let is_planned_in_turn =
             self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
-        let among = if is_planned_in_turn { Stacks::ExistingOrAwaited } else { Stacks::Existing };
-        let found = selection.runs(among, &client, output, terminal).await?;
+        let among = if is_planned_in_turn { Stacks::OnRecordOrAwaited } else { Stacks::OnRecord };
+        let existing =
+            Box::pin(Deployed { client: &client, config, terminal }.existing(self.all, among)).await?;
+        let are_of_app = matches!(existing, Existing::Found { .. });
+        if let Existing::Found { missing, .. } = &existing {
+            Box::pin(confirm_absence(&client, missing, terminal)).await?;
+        }
+
+        let found = existing.runs();
+        if found.is_empty() {
+            say_nothing_is_left(config, terminal);
+            return Ok(());
+        }
         if found.len() > 1
             && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
         {
@@ -100,33 +102,38 @@ impl Destroy {
         }
         let mut runs = Vec::new();
         for NamedStacks { stacks, region } in found {
-            runs.push(Self { stacks, region, ..self.clone() }.with_resources(&client, output).await?);
+            runs.push(Self { stacks, region, ..self.clone() }.with_resources(&client, config).await?);
         }
-        if output.print {
+        if config.print {
             for (run, _) in &runs {
-                run.print(&client, output, terminal).await?;
+                run.print(&client, config, terminal).await?;
             }
             return Ok(());
         }
         let all: Vec<&Self> = runs.iter().map(|(run, _)| run).collect();
         if self.dry_run {
             for run in &all {
-                Box::pin(run.plan_only(&client, output, terminal)).await?;
+                Box::pin(run.plan_only(&client, config, terminal)).await?;
             }
             return Ok(());
         }
         if self.yes {
             Box::pin(warn_of_readers(&client, &all, terminal)).await;
         } else if !Box::pin(confirm(&client, &all, terminal)).await? {
-            return Ok(());
+            return Err(Error::of(
+                Code::NotConfirmed,
+                "the destroy was not approved, and nothing was changed",
+            ));
         }
         for (run, resources) in &runs {
-            match Box::pin(run.destroy(&client, resources, output, terminal)).await {
+            match Box::pin(run.destroy(&client, resources, config, terminal)).await {
                 // A stack that had only the lock of a stopped run may have gone since a pattern selected it, and an awaited one
                 // may never have come.
-                Err(error) if error.is(Code::StackNotFound) && run.stacks != self.stacks => {
-                    let rest = run.without_missing_stacks(&client).await?.ok_or(error)?;
-                    Box::pin(rest.destroy(&client, resources, output, terminal)).await?;
+                Err(error) if error.is(Code::StackNotFound) && (are_of_app || run.stacks != self.stacks) => {
+                    match run.without_missing_stacks(&client).await? {
+                        Some(rest) => Box::pin(rest.destroy(&client, resources, config, terminal)).await?,
+                        None => say_nothing_is_left(config, terminal),
+                    }
                 }
                 ended => ended?,
             }
@@ -146,9 +153,9 @@ impl Destroy {
     async fn with_resources(
         mut self,
         client: &Client,
-        output: &Output,
+        config: &Config,
     ) -> Result<(Self, Vec<DeployedResource>)> {
-        let needs_names = !output.print && !output.quiet && !output.json
+        let needs_names = !config.print && !config.quiet && !config.json
             || self.retain.iter().any(|name| name.contains('/'));
         let resources = if needs_names {
             resources_of(client, &self.stacks, self.region.as_deref()).await
@@ -183,30 +190,30 @@ impl Destroy {
         }
     }
 
-    async fn print(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<()> {
+    async fn print(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.dry_run && client.plans_destroys().await == Ok(false) {
             let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";
             return Err(
                 Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`, or leave out `--print`")
             );
         }
-        print::start(output, terminal, client, Machine::Destroy, &json!(self.input(client)));
+        print::start(config, terminal, client, Machine::Destroy, &json!(self.input(client)));
         Ok(())
     }
 
-    async fn plan_only(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<()> {
+    async fn plan_only(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(execution) = start_dry_run(client, &json!(self.input(client)), terminal).await? else {
             return list_stacks(client, &[self], terminal).await;
         };
         let ended = follow(client, &execution, terminal).await?.succeeded()?;
-        self.show_dry_run(client, &ended, output, terminal).await
+        self.show_dry_run(client, &ended, config, terminal).await
     }
 
     async fn destroy(
         &self,
         client: &Client,
         resources: &[DeployedResource],
-        output: &Output,
+        config: &Config,
         terminal: &Terminal,
     ) -> Result<()> {
         let start = async |input: StartDestroy| {
@@ -224,7 +231,7 @@ impl Destroy {
         if let Some(error) = ended.error {
             return Err(self.with_indirect_consumers(client, error).await);
         }
-        terminal.print(&show::result(&ended, output.json, terminal));
+        terminal.print(&show::result(&ended, config.json, terminal));
         Ok(())
     }
 
@@ -297,11 +304,11 @@ impl Destroy {
         &self,
         client: &Client,
         ended: &Ended,
-        output: &Output,
+        config: &Config,
         terminal: &Terminal,
     ) -> Result<()> {
         terminal.print(&match &ended.destroy_text(terminal) {
-            Some(plan) if !output.json => show::colored_plan(plan, terminal),
+            Some(plan) if !config.json => show::colored_plan(plan, terminal),
             // Counts in words would read as if something had been deleted.
             _ => format!("{:#}", ended.result),
         });
@@ -447,6 +454,31 @@ impl Destroy {
     }
 }
 
+/// Fails if a stack of the app that cdkd does not have is live in CloudFormation, where `cdk destroy` would delete it.
+async fn confirm_absence(client: &Client, missing: &[RecordKey], terminal: &Terminal) -> Result<()> {
+    for key in missing {
+        match client.in_cloudformation(key).await {
+            Ok(InCloudFormation::Nothing) => terminal.note(&format!("{key} is not deployed")),
+            Ok(_) => {
+                return Err(Error::of(Code::StackNotFound, format!("{key} is a stack of CloudFormation, and not of cdkd"))
+                    .hint("destroy it with `cdk destroy`, take it over with `cdkdctl adopt`, or name only the other stacks"));
+            }
+            Err(error) if error.is(Code::AccessDenied) => {
+                terminal
+                    .warn(&format!("cdkd does not have {key}, but CloudFormation may: {}", error.message));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn say_nothing_is_left(config: &Config, terminal: &Terminal) {
+    if !config.print {
+        terminal.print(if config.json { show::NO_STACKS } else { "there is nothing to destroy" });
+    }
+}
+
 /// Prints what the runs delete, and who uses their stacks. Fails if others import from them.
 async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<()> {
     let mut keys_of_runs = Vec::new();
@@ -519,7 +551,7 @@ async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal
         }
     }
     for reader in keys.iter().flat_map(|key| remaining_readers(&reads, key, &keys)) {
-        terminal.announce(&format!("{}: {reader}", terminal.paint(Color::Yellow, "warning")));
+        terminal.warn(&reader);
     }
 }
 

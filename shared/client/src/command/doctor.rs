@@ -13,10 +13,11 @@ use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::config::Config;
 use crate::follow::now;
 use crate::status::or_note;
 use crate::terminal::{Color, Terminal, date};
-use crate::{Output, print, show};
+use crate::{print, show};
 
 /// The result of one check of `doctor`.
 struct Finding {
@@ -34,17 +35,17 @@ impl Finding {
     }
 }
 
-pub async fn run(output: &Output, terminal: &Terminal) -> Result<()> {
-    if output.print {
-        print::command(output, terminal, "aws sts get-caller-identity");
-        print::command(output, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
-        print::invoke(output, terminal, "cdkd-bootstrap", &json!({ "action": "info" }));
-        print::invoke(output, terminal, "cdkd-strong-ref-scan", &json!({ "action": "lost" }));
+pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
+    if config.print {
+        print::command(config, terminal, "aws sts get-caller-identity");
+        print::command(config, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
+        print::invoke(config, terminal, "cdkd-bootstrap", &json!({ "action": "info" }));
+        print::invoke(config, terminal, "cdkd-strong-ref-scan", &json!({ "action": "lost" }));
         let alarms = "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM";
-        print::command(output, terminal, alarms);
+        print::command(config, terminal, alarms);
         return Ok(());
     }
-    let client = connect(output, terminal).await?;
+    let client = connect(config, terminal).await?;
     let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
     let mut findings = vec![Finding::healthy(place)];
     let installation = client.installation().await?;
@@ -55,7 +56,7 @@ pub async fn run(output: &Output, terminal: &Terminal) -> Result<()> {
 
     let rows =
         findings.iter().map(|finding| json!({ "healthy": finding.is_healthy, "message": finding.message }));
-    if output.json {
+    if config.json {
         terminal.print(&format!("{:#}", rows.collect::<Value>()));
     } else {
         for finding in &findings {

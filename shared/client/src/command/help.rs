@@ -19,7 +19,10 @@ const EVERYDAY_COMMANDS: Names =
 
 /// The groups of the commands that have many options. The other options of a command come first, under "Options".
 const OPTIONS: [(&str, Names); 7] = [
-    ("App and stacks", "app context output all exclusively region app-name role-path"),
+    (
+        "App and stacks",
+        "app context output all exclusively region app-name role-path strict ignore-no-stacks",
+    ),
     (
         "Settings of stacks",
         "parameter no-previous-parameters tags notification-arns expire-in use-cdk-bootstrap-assets",
@@ -37,11 +40,14 @@ const EVERYDAY_OPTIONS: Names = "context all exclusively parameter yes refuse-da
 /// The commands that accept these options only for compatibility, or for which they mean nothing.
 const HIDDEN_OPTIONS: [(Names, Names); 8] = [
     ("deploy watch plan import", "recreate-via-cc-api recreate-via-sdk-provider"),
-    ("deploy watch", "force hotswap watch"),
+    ("deploy watch", "force hotswap hotswap-fallback watch"),
     ("deploy", "no-logs"),
     ("watch", "plan dry-run role-path print"),
     ("import", "role-path expire-in"),
-    ("list destroy outputs drift", "output"),
+    (
+        "list destroy outputs drift rollback cancel history resources uses unlock scrub adopt release state",
+        "output",
+    ),
     ("list synth", "print role-arn"),
     ("explain completions", "quiet json print profile role-arn verbose ci no-color"),
 ];
@@ -116,7 +122,7 @@ mod tests {
     use super::*;
 
     fn help(line: &str) -> String {
-        crate::parse(line.split(' ').map(Into::into)).err().unwrap().to_string()
+        crate::config::parse(line.split(' ').map(Into::into)).err().unwrap().to_string()
     }
 
     #[test]
@@ -135,7 +141,7 @@ mod tests {
         for line in
             ["cdkdctl deploy --hotswap --force --no-logs", "cdkdctl explain StackLocked --profile dev"]
         {
-            assert!(crate::parse(line.split(' ').map(Into::into)).is_ok(), "{line}");
+            assert!(crate::config::parse(line.split(' ').map(Into::into)).is_ok(), "{line}");
         }
     }
 

@@ -13,8 +13,10 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::Deployed;
 use crate::terminal::{Terminal, date, table};
-use crate::{Output, print, show};
+use crate::{print, show};
 
 /// How many changes of an entry are named, and how many characters of a commit are shown.
 const NAMED: usize = 3;
@@ -25,45 +27,43 @@ const COLUMNS: [&str; 7] = ["time", "run", "stack", "region", "by (claimed)", "c
 #[derive(Args)]
 pub struct History {
     /// The names or construct paths of stacks, or patterns; defaults to all
-    #[arg(value_parser = crate::select::stack_argument)]
-    stacks: Vec<String>,
-    /// Shows only the stacks of this region
-    #[arg(long)]
-    region: Option<String>,
+    pub stacks: Vec<String>,
     /// How many entries to list
     #[arg(long, short = 'n', default_value_t = 20)]
     number: usize,
 }
 
 impl History {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        if output.print {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        if config.print {
             print::command(
-                output,
+                config,
                 terminal,
                 "aws s3 ls s3://STATE-BUCKET/cdkd-templates/STATE-PREFIX/STACK/REGION/history/",
             );
             return Ok(());
         }
+
+        let named = Deployed { client: &client, config, terminal }.names().await?;
         let is_wanted = |key: &RecordKey| {
-            self.region.as_ref().is_none_or(|region| region == key.region.as_str())
-                && (self.stacks.is_empty()
-                    || self.stacks.iter().any(|pattern| glob_matches(pattern, key.stack.as_str())))
+            named.region.as_ref().is_none_or(|region| region == key.region.as_str())
+                && (named.stacks.is_empty()
+                    || named.stacks.iter().any(|pattern| glob_matches(pattern, key.stack.as_str())))
         };
         let items = client.history(is_wanted, self.number).await?;
-        if items.is_empty() && !self.stacks.is_empty() && self.number > 0 {
+        if items.is_empty() && !named.stacks.is_empty() && self.number > 0 {
             let former = client.former_deploys(is_wanted, self.number).await?;
             if !former.is_empty() {
                 terminal.note("The stack is not deployed, so only the log of deploys knows it.");
-                terminal.print(&describe_former(&former, output.json));
+                terminal.print(&describe_former(&former, config.json));
                 return Ok(());
             }
 
-            let message = format!("no stack `{}` has a history", self.stacks.join("` or `"));
+            let message = format!("no stack `{}` has a history", named.stacks.join("` or `"));
             return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
         }
-        if output.json {
+        if config.json {
             terminal.print(&format!("{:#}", items.iter().map(as_json).collect::<Value>()));
         } else if items.is_empty() {
             terminal.note("no stack has a history yet");
@@ -74,7 +74,7 @@ impl History {
             let found: Vec<_> =
                 stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
             let deployed: Vec<DeployedResource> = found.into_iter().flatten().flatten().collect();
-            let rows = items.iter().map(|item| row(item, &deployed, output.verbose));
+            let rows = items.iter().map(|item| row(item, &deployed, config.verbose));
             terminal.print(&table(&[head].into_iter().chain(rows).collect::<Vec<_>>()));
         }
         Ok(())

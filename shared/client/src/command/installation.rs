@@ -12,9 +12,10 @@ use clap::Args;
 use serde_json::json;
 
 use crate::account::connect;
+use crate::config::Config;
 use crate::find_package::{Functions, not_built};
 use crate::terminal::{Color, Terminal};
-use crate::{Output, assignment, print};
+use crate::{assignment, print};
 
 #[derive(Args)]
 pub struct Install {
@@ -50,12 +51,12 @@ fn account(text: &str) -> std::result::Result<String, String> {
 }
 
 impl Install {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let mut parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
         if !self.trust.is_empty() {
             parameters.insert("TrustedAccounts".to_owned(), self.trust.join(","));
         }
-        let may_build = |question: &str| match (output.print, self.yes) {
+        let may_build = |question: &str| match (config.print, self.yes) {
             (true, _) => Err(not_built("`--print` does not build them")),
             (_, true) => Ok(true),
             _ => terminal.confirm(question),
@@ -63,27 +64,27 @@ impl Install {
         let functions = self.package.clone().map_or_else(Functions::find, Functions::Built);
         let Some(package) = functions.open(terminal, may_build)? else { return Ok(()) };
         package.check_parameters(parameters.keys())?;
-        let client = connect(output, terminal).await?;
+        let client = connect(config, terminal).await?;
         let found = client.installation().await;
         let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
         // Whoever only prints the commands may lack the permission to describe the stack.
-        let before = if output.print { found.unwrap_or_default() } else { found? };
+        let before = if config.print { found.unwrap_or_default() } else { found? };
         if let Some(before) = &before {
             carry_asset_storage(&client, before, &mut parameters, terminal).await;
             warn_of_stacks_left_behind(&client, before, &parameters, terminal).await;
         }
         let options =
             InstallOptions { parameters, role: self.role_arn, tags: self.tags.into_iter().collect() };
-        if output.print {
+        if config.print {
             for line in commands(&client, &package, options, is_first) {
-                print::command(output, terminal, &line);
+                print::command(config, terminal, &line);
             }
             let bootstrap = if self.no_assets {
                 json!({ "assets": false, "useCdkBootstrapAssets": true })
             } else {
                 json!({ "assets": true })
             };
-            print::invoke(output, terminal, "cdkd-bootstrap", &bootstrap);
+            print::invoke(config, terminal, "cdkd-bootstrap", &bootstrap);
             return Ok(());
         }
         let verb = if before.is_some() { "Upgrade" } else { "Install" };
@@ -116,7 +117,7 @@ impl Install {
         terminal.status("creating the state bucket and asset storage");
         let bootstrap = client.finish_installation(self.no_assets).await?;
         terminal.clear();
-        if output.json {
+        if config.json {
             let changed = before.as_ref() != Some(&installed);
             let response =
                 json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
@@ -261,18 +262,18 @@ pub struct Uninstall {
 }
 
 impl Uninstall {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
         let destroy = json!({ "action": "destroy", "includeStateBucket": true });
-        if output.print {
+        if config.print {
             if self.everything {
-                print::invoke(output, terminal, "cdkd-bootstrap", &destroy);
+                print::invoke(config, terminal, "cdkd-bootstrap", &destroy);
             }
             for purpose in ["runs", "uploads"] {
                 let bucket = format!("cdkd-{purpose}-{}-{}", client.account, client.region);
-                print::command(output, terminal, &format!("aws s3 rm --recursive s3://{bucket}"));
+                print::command(config, terminal, &format!("aws s3 rm --recursive s3://{bucket}"));
             }
-            print::command(output, terminal, "aws cloudformation delete-stack --stack-name cdkd");
+            print::command(config, terminal, "aws cloudformation delete-stack --stack-name cdkd");
             return Ok(());
         }
         if !self.now {

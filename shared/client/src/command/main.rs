@@ -8,21 +8,24 @@ mod account;
 mod accounts;
 mod adopt;
 mod app;
+mod app_argument;
 mod app_folder;
 mod approve;
 mod assembly_lock;
 mod cancel;
-mod cdk_arguments;
-mod cdk_flags;
+mod config;
 mod deploy;
+mod deployed;
 mod destroy;
 mod doctor;
 mod estimate;
+mod extra_stacks;
 mod file_changes;
 mod find_package;
 mod follow;
 mod help;
 mod history;
+mod import;
 mod installation;
 mod interrupt;
 mod leave;
@@ -30,6 +33,7 @@ mod local;
 mod merge;
 mod moves;
 mod outputs;
+mod patterns;
 mod plan;
 mod print;
 mod readers;
@@ -47,7 +51,6 @@ mod settings;
 mod show;
 mod stacks;
 mod stage;
-mod standby;
 mod status;
 mod storage;
 mod synthesis;
@@ -57,18 +60,18 @@ mod verify;
 mod watch;
 mod watched_files;
 
-use std::ffi::OsString;
+use std::env;
 use std::num::NonZero;
-use std::path::Path;
 use std::process::ExitCode;
 
 use cdkd_client::Result;
 use cdkd_core::input::options::LONGEST_WAIT;
-use clap::error::ErrorKind;
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::settings::Settings;
+use crate::app_argument::Names;
+use crate::config::Config;
+use crate::synthesis::recorder;
 use crate::terminal::Terminal;
 
 /// Deploys AWS CDK apps with the cdkd in your AWS account
@@ -78,40 +81,7 @@ struct Arguments {
     #[command(subcommand)]
     command: Command,
     #[command(flatten)]
-    output: Output,
-}
-
-/// The options of all commands: what is printed, and for which account.
-#[derive(clap::Args)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
-struct Output {
-    /// Prints only the result
-    #[arg(long, short, global = true)]
-    quiet: bool,
-    /// Prints the result as JSON
-    #[arg(long, global = true)]
-    json: bool,
-    /// Prints the equivalent AWS CLI commands, and changes nothing
-    #[arg(long, global = true)]
-    print: bool,
-    /// The AWS profile; defaults to `profile` in `cdk.json`
-    #[arg(long, global = true, value_name = "NAME")]
-    profile: Option<String>,
-    /// A role to assume before anything else
-    #[arg(long, global = true, value_name = "ARN")]
-    role_arn: Option<String>,
-    /// Also prints logical ids, CDK's automatic exports, all properties of new resources, and the S3 locations of a run
-    #[arg(long, short, global = true, overrides_with = "verbose")]
-    verbose: bool,
-    /// Never prompts, and prints plain progress to standard output
-    #[arg(long, global = true)]
-    ci: bool,
-    /// Disables colored output
-    #[arg(long, global = true)]
-    no_color: bool,
-    /// The flags that are passed on to the CDK command line tool.
-    #[arg(skip)]
-    for_cdk: Vec<String>,
+    config: Config,
 }
 
 #[derive(Subcommand)]
@@ -140,7 +110,7 @@ enum Command {
     /// Publishes the assets of an app, and deploys nothing
     PublishAssets(request::StackSelection),
     /// Imports existing resources into a stack
-    Import(adopt::Import),
+    Import(import::Import),
     /// Takes over stacks from CloudFormation or the cdkd command line tool as they are
     Adopt(adopt::Adopt),
     /// Returns stacks to CloudFormation, or stops managing resources
@@ -191,96 +161,104 @@ enum Command {
     Completions { shell: Shell },
 }
 
+impl Command {
+    /// Returns the arguments that name an app or stacks. Commands take them from their [`Config`].
+    fn names(&self) -> Names<'_> {
+        match self {
+            Self::Deploy(deploy::Deploy { planning, .. })
+            | Self::Watch(deploy::Deploy { planning, .. })
+            | Self::Plan(plan::Plan { planning, .. })
+            | Self::Import(import::Import { planning, .. }) => Names::OfApp(&planning.selection.of.names),
+            Self::PublishAssets(request::StackSelection { of, .. })
+            | Self::List(select::List { of, .. })
+            | Self::Synth(of) => Names::OfApp(&of.names),
+            Self::Destroy(destroy::Destroy { stacks, all: true, .. })
+            | Self::Adopt(adopt::Adopt { stacks, .. }) => Names::OfApp(stacks),
+            Self::Destroy(destroy::Destroy { stacks, .. })
+            | Self::Drift(upkeep::Drift { stacks, .. })
+            | Self::Release(release::Release { stacks, .. }) => Names::Deployed(stacks),
+            Self::Rollback(rollback::Rollback { stacks, .. })
+            | Self::History(history::History { stacks, .. })
+            | Self::Scrub(upkeep::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
+            Self::Outputs(outputs::Outputs { stack, .. })
+            | Self::Resources(resources::Resources { name: stack, .. })
+            | Self::Uses(stacks::OfStack { stack })
+            | Self::Unlock(stacks::OfStack { stack })
+            | Self::Cancel(cancel::Cancel { target: Some(stack) })
+            | Self::State(storage::State::Restore(restore::Restore { stack, .. })) => {
+                Names::OnlyStacks(std::slice::from_ref(stack))
+            }
+            _ => Names::OnlyStacks(&[]),
+        }
+    }
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let arguments = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let terminal = Terminal::new(&arguments.output);
-    match Box::pin(run(arguments.command, arguments.output, &terminal)).await {
-        Ok(code) => code,
-        Err(error) => {
-            terminal.show_error(&error);
-            ExitCode::FAILURE
-        }
+    if recorder::serve(env::args_os()) {
+        return ExitCode::SUCCESS;
     }
-}
 
-fn command() -> clap::Command {
-    help::arrange(Arguments::command())
-}
+    let given = config::parse(env::args_os()).unwrap_or_else(|error| error.exit());
+    let resolved = config::resolve(env::args_os());
+    let terminal = Terminal::new(&resolved.as_ref().unwrap_or(&given).config);
 
-/// Parses a command line, which may be one for the CDK command line tool.
-fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Arguments, clap::Error> {
-    let translated = cdk_arguments::translate(&Arguments::command(), line)
-        .map_err(|refusal| clap::Error::raw(ErrorKind::UnknownArgument, format!("{refusal}\n")))?;
-    let mut arguments = Arguments::from_arg_matches(&command().try_get_matches_from(translated.own)?)?;
-    arguments.output.for_cdk = translated.for_cdk;
-    Ok(arguments)
-}
-
-/// Returns the profile of a command: the one that was given, or else that in the settings of the app or the user.
-fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
-    if given.is_some() {
-        return Ok(given.filter(|name| !name.is_empty()));
-    }
-    let named = match command {
-        Command::Explain(_) | Command::Completions { .. } => return Ok(None),
-        Command::Deploy(deploy::Deploy { planning, plan: None, .. })
-        | Command::Watch(deploy::Deploy { planning, .. })
-        | Command::Plan(plan::Plan { planning, .. })
-        | Command::Import(adopt::Import { planning, .. }) => {
-            Some(planning.selection.of.app()?.settings.folder)
-        }
-        Command::PublishAssets(request::StackSelection { of, .. })
-        | Command::List(select::List { of, .. })
-        | Command::Synth(of) => Some(of.app()?.settings.folder),
-        _ => None,
+    let ended = match resolved {
+        Ok(Arguments { command, config }) => Box::pin(run(command, &config, &terminal)).await,
+        Err(error) => Err(error),
     };
-    Settings::of(named.as_deref().unwrap_or(Path::new(".")))?.text("profile")
+    ended.unwrap_or_else(|error| {
+        terminal.show_error(&error);
+        ExitCode::FAILURE
+    })
 }
 
-async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<ExitCode> {
-    // `install` has a flag of the same name, for the role of CloudFormation.
-    let role_arn = if matches!(command, Command::Install(_)) { None } else { given.role_arn };
-    let output = &Output { profile: profile(&command, given.profile)?, role_arn, ..given };
-    let done = match command {
-        Command::Local(arguments) => return Box::pin(arguments.run(output, terminal)).await,
-        Command::Verify(arguments) => return Box::pin(arguments.run(output, terminal)).await,
-        Command::Deploy(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Watch(arguments) => Box::pin(arguments.watching().run(output, terminal)).await,
-        Command::Plan(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Cancel(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Rollback(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::History(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Destroy(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::List(arguments) => arguments.run(output, terminal),
-        Command::Synth(of) => of.app()?.print_templates(output),
-        Command::PublishAssets(selection) => {
-            Box::pin(deploy::publish_assets(&selection, output, terminal)).await
+async fn run(command: Command, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
+    if !config.quiet {
+        for sentence in config.choices().iter().chain(&config.notes) {
+            terminal.keeping_results_apart().announce(sentence);
         }
-        Command::Import(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::State(storage::State::Info) => storage::info(output, terminal).await,
-        Command::State(storage::State::Restore(arguments)) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Adopt(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Release(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Status => Box::pin(status::run(output, terminal)).await,
-        Command::Outputs(arguments) => arguments.run(output, terminal).await,
-        Command::Uses(arguments) => arguments.uses(output, terminal).await,
-        Command::Graph(arguments) => arguments.run(output, terminal).await,
-        Command::Runs(arguments) => arguments.run(output, terminal).await,
-        Command::Logs(arguments) => Box::pin(arguments.logs(output, terminal)).await,
-        Command::Timeline(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Resources(arguments) => Box::pin(arguments.run(output, terminal)).await,
+    }
+
+    let done = match command {
+        Command::Local(arguments) => return Box::pin(arguments.run(config, terminal)).await,
+        Command::Verify(arguments) => return Box::pin(arguments.run(config, terminal)).await,
+        Command::Deploy(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Watch(arguments) => Box::pin(arguments.watching().run(config, terminal)).await,
+        Command::Plan(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Cancel(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Rollback(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::History(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Destroy(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::List(arguments) => arguments.run(config, terminal),
+        Command::Synth(_) => config.app()?.print_templates(config),
+        Command::PublishAssets(selection) => {
+            Box::pin(deploy::publish_assets(&selection, config, terminal)).await
+        }
+        Command::Import(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::State(storage::State::Info) => storage::info(config, terminal).await,
+        Command::State(storage::State::Restore(arguments)) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Adopt(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Release(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Status => Box::pin(status::run(config, terminal)).await,
+        Command::Outputs(arguments) => arguments.run(config, terminal).await,
+        Command::Uses(_) => stacks::uses(config, terminal).await,
+        Command::Graph(arguments) => arguments.run(config, terminal).await,
+        Command::Runs(arguments) => arguments.run(config, terminal).await,
+        Command::Logs(arguments) => Box::pin(arguments.logs(config, terminal)).await,
+        Command::Timeline(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Resources(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Explain(arguments) => arguments.run(terminal),
-        Command::Unlock(arguments) => arguments.unlock(output, terminal).await,
-        Command::Drift(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Scrub(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Gc(arguments) => arguments.run(output, terminal).await,
-        Command::Install(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Bootstrap(arguments) => arguments.run(output, terminal).await,
-        Command::Uninstall(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Doctor => Box::pin(doctor::run(output, terminal)).await,
+        Command::Unlock(_) => stacks::unlock(config, terminal).await,
+        Command::Drift(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Scrub(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Gc(arguments) => arguments.run(config, terminal).await,
+        Command::Install(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Bootstrap(arguments) => arguments.run(config, terminal).await,
+        Command::Uninstall(arguments) => Box::pin(arguments.run(config, terminal)).await,
+        Command::Doctor => Box::pin(doctor::run(config, terminal)).await,
         Command::Completions { shell } => {
-            clap_complete::generate(shell, &mut Arguments::command(), "cdkdctl", &mut std::io::stdout());
+            clap_complete::generate(shell, &mut config::definition(), "cdkdctl", &mut std::io::stdout());
             Ok(())
         }
     };
@@ -305,18 +283,24 @@ fn seconds_to_wait(text: &str) -> std::result::Result<u32, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
     use std::fmt::Write as _;
     use std::fs;
 
     use cdkd_test_support::workspace;
 
     use super::*;
+    use crate::config::{definition, parse};
+
+    fn command() -> clap::Command {
+        help::arrange(definition())
+    }
 
     #[test]
     fn the_help_has_all_commands_and_fits_a_terminal() {
-        Arguments::command().debug_assert();
+        definition().debug_assert();
         let help = command().term_width(80).render_long_help().to_string();
-        let names = Arguments::command()
+        let names = definition()
             .get_subcommands()
             .map(|command| format!("  {} ", command.get_name()))
             .collect::<Vec<_>>();

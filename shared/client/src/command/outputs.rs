@@ -8,11 +8,13 @@ use clap::Args;
 use serde_json::{Map, Value};
 
 use crate::account::connect;
-use crate::app::AppOptions;
-use crate::select::Deployed;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::patterns::is_pattern;
+use crate::print;
+use crate::region_runs::NamedStacks;
 use crate::show::{output_lines, plain};
 use crate::terminal::Terminal;
-use crate::{Output, print};
 
 /// The variables on which a shell, or every program that it starts, relies. Those that end with `_` are prefixes.
 const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HOME HOSTNAME IFS LANG LC_ LD_ LOGNAME NODE_OPTIONS NODE_PATH OLDPWD PAGER PATH PPID \
@@ -21,12 +23,7 @@ const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HOME HOSTNAME IF
 #[derive(Args)]
 pub struct Outputs {
     /// The name of a stack, or a construct path or a pattern, which is looked up in the app
-    stack: String,
-    /// The region of the stack, if it is deployed in more than one
-    #[arg(long)]
-    region: Option<String>,
-    #[command(flatten)]
-    app: AppOptions,
+    pub stack: String,
     /// Prints the outputs as shell variables: `eval "$(cdkdctl outputs WebApp --env)"`
     #[arg(long)]
     env: bool,
@@ -36,30 +33,24 @@ pub struct Outputs {
 }
 
 impl Outputs {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let named = Deployed {
-            names: std::slice::from_ref(&self.stack),
-            region: self.region.as_deref(),
-            all: false,
-            options: &self.app,
-        };
-        let (stacks, region) = named.find(&client, output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let NamedStacks { stacks, region } = Deployed { client: &client, config, terminal }.find().await?;
         let mut outputs = Map::new();
         for stack in &stacks {
-            if output.print {
+            if config.print {
                 let region = region.as_deref().unwrap_or(client.region.as_str());
                 let record = format!("s3://STATE-BUCKET/STATE-PREFIX/{stack}/{region}/state.json");
-                print::command(output, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
+                print::command(config, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
                 continue;
             }
             let key = client.find_stack(stack, region.as_deref()).await?;
             // The form of the result must not depend on how many stacks a pattern finds.
-            let before = if self.stack.contains(['*', '?']) { format!("{stack}.") } else { String::new() };
+            let before = if is_pattern(&self.stack) { format!("{stack}.") } else { String::new() };
             let own = client.record(&key).await?.outputs_of_template();
             outputs.extend(own.into_iter().map(|(name, value)| (format!("{before}{name}"), value)));
         }
-        let lines = match (output.json && !output.print, self.env) {
+        let lines = match (config.json && !config.print, self.env) {
             (true, _) => vec![format!("{:#}", Value::Object(outputs))],
             (false, true) => exports(&outputs, &self.prefix)?,
             (false, false) => output_lines(outputs.iter(), terminal).collect(),

@@ -5,19 +5,19 @@ use std::path::PathBuf;
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::input::options::Approval;
-use cdkd_core::render::plan::{failure_as_markdown, markdown, page, security_in};
+use cdkd_core::render::plan::{failure_as_markdown, markdown, page, report_in, security_in};
 use cdkd_core::stack_plan::view::approval;
 use clap::Args;
 
 use crate::approve::level;
+use crate::config::Config;
 use crate::follow::Ended;
 use crate::request::PlanArguments;
 use crate::settings::write;
+use crate::show;
 use crate::terminal::Terminal;
-use crate::{Output, show};
 
 #[derive(Args, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Plan {
     #[command(flatten)]
     pub planning: PlanArguments,
@@ -39,27 +39,24 @@ pub struct Plan {
     /// Writes the id of the plan to a file, for `cdkdctl deploy --plan`
     #[arg(long, value_name = "FILE")]
     pub id_file: Option<PathBuf>,
-    /// The CDK command line tool takes this for all commands. A plan asks nothing.
-    #[arg(long, short, hide = true)]
-    pub yes: bool,
 }
 
 impl Plan {
     /// Makes the plan. Returns `None` if only commands are printed.
-    async fn make(&self, output: &Output, terminal: &Terminal) -> Result<Option<Ended>> {
-        let mut request = Box::pin(self.planning.request(output, terminal)).await?;
+    async fn make(&self, config: &Config, terminal: &Terminal) -> Result<Option<Ended>> {
+        let mut request = Box::pin(self.planning.request(config, terminal)).await?;
         request.input.options.dry_run = true;
         request.input.options.fail = self.fail && !self.security_only;
-        if output.print {
-            request.print(output, terminal);
+        if config.print {
+            request.print(config, terminal);
             return Ok(None);
         }
         Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         Box::pin(request.plan(terminal)).await.map(Some)
     }
 
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        if self.markdown && output.json {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        if self.markdown && config.json {
             return Err(Error::of(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
                 .hint("leave one of them out"));
         }
@@ -70,7 +67,7 @@ impl Plan {
                 terminal.print(&failure_as_markdown(&error.to_string()));
             }
         };
-        let Some(ended) = self.make(output, terminal).await.inspect_err(explain)? else { return Ok(()) };
+        let Some(ended) = self.make(config, terminal).await.inspect_err(explain)? else { return Ok(()) };
         let shown = ended.shown();
         let remarks = ended.remarks(terminal);
         match &ended.error {
@@ -79,20 +76,24 @@ impl Plan {
             _ => {
                 if self.markdown {
                     terminal.print(&markdown(shown, remarks));
-                } else if !output.json {
+                } else if !config.json {
                     let text = if self.security_only {
                         security_in(shown, terminal.width())
+                    } else if config.quiet {
+                        only_changes(&ended, terminal)
                     } else {
                         ended.plan_text(terminal)
                     };
-                    terminal.print(&show::colored_plan(&text, terminal));
+                    if !text.is_empty() {
+                        terminal.print(&show::colored_plan(&text, terminal));
+                    }
                 }
                 if let Some(file) = &self.html {
                     write(file, &page(shown, remarks))?;
                 }
             }
         }
-        if output.json {
+        if config.json {
             terminal.print(&format!("{:#}", ended.result));
         }
         if let Some(file) = self.id_file
@@ -112,5 +113,18 @@ impl Plan {
         reason.map_or(Ok(()), |reason| {
             Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}")))
         })
+    }
+}
+
+/// Leaves out the stacks without changes, as `cdk diff --quiet` does.
+fn only_changes(ended: &Ended, terminal: &Terminal) -> String {
+    let changed: Vec<_> = ended.shown().iter().filter(|plan| plan.changes).cloned().collect();
+    if changed.len() == ended.shown().len() {
+        return ended.plan_text(terminal);
+    }
+    if changed.is_empty() {
+        String::new()
+    } else {
+        report_in(&changed, ended.remarks(terminal), terminal.width())
     }
 }

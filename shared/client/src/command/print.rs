@@ -4,33 +4,33 @@ use cdkd_client::{Client, Machine};
 pub use cdkd_core::text::quoted;
 use serde_json::Value;
 
-use crate::Output;
+use crate::config::Config;
 use crate::terminal::Terminal;
 
 /// Prints a command. One of AWS gets the profile as an option, because credentials in the environment would win over
 /// `AWS_PROFILE`.
-pub fn command(output: &Output, terminal: &Terminal, line: &str) {
-    match (&output.profile, line.strip_prefix("aws ")) {
+pub fn command(config: &Config, terminal: &Terminal, line: &str) {
+    match (&config.profile, line.strip_prefix("aws ")) {
         (Some(profile), Some(rest)) => terminal.print(&format!("aws --profile {} {rest}", quoted(profile))),
         _ => terminal.print(line),
     }
 }
 
 /// Prints the command that starts a run.
-pub fn start(output: &Output, terminal: &Terminal, client: &Client, machine: Machine, input: &Value) {
+pub fn start(config: &Config, terminal: &Terminal, client: &Client, machine: Machine, input: &Value) {
     let arn = client.machine(machine);
     let input = quoted(&input.to_string());
     let line = format!("aws stepfunctions start-execution --state-machine-arn {arn} --input {input}");
-    command(output, terminal, &line);
+    command(config, terminal, &line);
 }
 
 /// Prints the command that invokes a function.
-pub fn invoke(output: &Output, terminal: &Terminal, function: &str, payload: &Value) {
+pub fn invoke(config: &Config, terminal: &Terminal, function: &str, payload: &Value) {
     let payload = quoted(&payload.to_string());
     let line = format!(
         "aws lambda invoke --function-name {function} --cli-binary-format raw-in-base64-out --payload {payload} /dev/stdout"
     );
-    command(output, terminal, &line);
+    command(config, terminal, &line);
 }
 
 #[cfg(test)]

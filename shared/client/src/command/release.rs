@@ -19,20 +19,17 @@ use serde_json::json;
 
 use crate::account::connect;
 use crate::adopt::{Confirmation, plan_and_run};
-use crate::app::AppOptions;
+use crate::config::Config;
+use crate::deployed::{self, resources_of};
 use crate::follow::follow;
-use crate::select::{self, resources_of};
 use crate::terminal::Terminal;
-use crate::{Output, saved_plans, show};
+use crate::{saved_plans, show};
 
 #[derive(Args)]
 pub struct Release {
     /// The names or the construct paths of the stacks. Stacks that import from each other must be released together
     #[arg(required = true)]
-    stacks: Vec<String>,
-    /// The region of the stacks; defaults to the region of the installation
-    #[arg(long)]
-    region: Option<String>,
+    pub stacks: Vec<String>,
     /// Stops managing only this resource, which stays in AWS, and returns nothing to CloudFormation. A physical id gives up
     /// a resource that waits for its delete
     #[arg(long = "resource", value_name = "PATH | LOGICAL_ID | ID")]
@@ -49,25 +46,24 @@ pub struct Release {
     /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
+    /// The region of the stacks, once they are found.
+    #[arg(skip)]
+    region: Option<String>,
 }
 
 impl Release {
-    pub async fn run(mut self, output: &Output, terminal: &Terminal) -> Result<()> {
-        if output.print && self.resources.is_empty() {
+    pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
+        if config.print && self.resources.is_empty() {
             let message = "`--print` does not work with `release`, which needs too many commands";
             return Err(Error::of(Code::InvalidInput, message)
                 .hint("`--dry-run` shows what it would do, and docs/release.md describes its steps"));
         }
-        let client = connect(output, terminal).await?;
-        let wanted = select::Deployed {
-            names: &self.stacks,
-            region: self.region.as_deref(),
-            all: false,
-            options: &AppOptions::default(),
-        };
-        (self.stacks, self.region) = wanted.find(&client, output, terminal).await?;
+        let client = connect(config, terminal).await?;
+        let found = deployed::Deployed { client: &client, config, terminal }.find().await?;
+        self.stacks = found.stacks;
+        self.region = found.region;
         if !self.resources.is_empty() {
-            return Box::pin(self.forget(client, output, terminal)).await;
+            return Box::pin(self.forget(client, config, terminal)).await;
         }
         let region: Region = self.region.as_deref().unwrap_or(client.region.as_str()).parse()?;
         let keys = self.stacks.iter().map(|stack| Ok(RecordKey::new(stack.parse()?, region.clone())));
@@ -155,7 +151,7 @@ impl Release {
     }
 
     /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
-    async fn forget(self, client: Client, output: &Output, terminal: &Terminal) -> Result<()> {
+    async fn forget(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let has_paths = self.resources.iter().any(|name| name.contains('/'));
         let deployed = if has_paths {
             resources_of(&client, &self.stacks, self.region.as_deref()).await
@@ -196,7 +192,7 @@ impl Release {
         };
         let question = format!("Forget {}?", self.resources.join(", "));
         let confirmation = Confirmation { question: &question, is_agreed: self.yes };
-        let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, output, terminal)).await;
+        let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
         ran.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
             if error.is(Code::StackHasActiveImportsError) {

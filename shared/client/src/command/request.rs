@@ -2,15 +2,17 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::sync::OnceLock;
 use std::thread;
 use std::time::Instant;
 
-use cdkd_client::{Assembly, Client, Error, Machine, Result};
+use cdkd_client::{Assembly, Client, Error, Machine, Result, sign_in_may_prompt};
 use cdkd_core::Code;
 use cdkd_core::address::StackPath;
 use cdkd_core::assembly;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
+use cdkd_core::assembly::choice::{Documents, chosen};
+use cdkd_core::assembly::findings::Findings;
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
 use cdkd_core::assembly::select::Exporters;
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
@@ -20,35 +22,35 @@ use cdkd_core::input::triggers::RollbackTriggers;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::account::{announce, connect_in, sign_in, sign_in_beside_cdk};
+use crate::account::{announce, connect, sign_in, sign_in_beside_app};
 use crate::accounts::{Installations, check_input};
 use crate::app::App;
-use crate::assembly_lock::ReadLock;
+use crate::assembly_lock::AssemblyLock;
+use crate::config::Config;
 use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
-use crate::settings::Settings;
-use crate::standby::Standby;
-use crate::synthesis::Synthesis;
+use crate::synthesis::{Runner, Standby, Synthesis};
 use crate::terminal::Terminal;
-use crate::{Output, assignment, cdk_flags, moves, print, show};
+use crate::{assignment, moves, patterns, print, show};
 
 /// Where those upload who may only plan. A deploy takes an upload from there only by the id of its plan.
 const ONLY_PLANS: &str = "plans/";
 
 /// The stacks of a run, and where their assets go.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct StackSelection {
     #[command(flatten)]
     pub of: OfApp,
     /// Selects all stacks that are not in a stage, as the CDK CLI does
     #[arg(long)]
-    all: bool,
+    pub all: bool,
     /// Selects only the named stacks, without their dependencies
     #[arg(long, short)]
-    exclusively: bool,
-    /// The region for stacks that do not specify one; defaults to the region of the installation
+    pub exclusively: bool,
+    /// Fails if the app has a warning for one of these stacks
     #[arg(long)]
-    region: Option<String>,
+    strict: bool,
     /// Keeps assets in the bucket and repository created by `cdk bootstrap`
     #[arg(long)]
     use_cdk_bootstrap_assets: bool,
@@ -162,7 +164,7 @@ pub struct Request {
     /// What still has to be uploaded.
     upload: Option<Upload>,
     /// Keeps other commands from synthesizing into the assembly until it is uploaded.
-    lock: Option<ReadLock>,
+    lock: Option<AssemblyLock>,
     /// The clients of all accounts, unless only the account of `client` is concerned.
     installations: Option<Installations>,
     /// The stacks that each of these accounts has to plan.
@@ -198,48 +200,56 @@ impl StackSelection {
         &self,
         mut input: StartDeploy,
         standby: &Standby,
-        output: &Output,
+        config: &Config,
         terminal: &Terminal,
     ) -> Result<Request> {
-        let app = self.of.app()?;
-        for note in cdk_flags::unused_settings(&app.settings) {
-            terminal.note(&note);
+        let app = config.app()?;
+
+        // The sign-in runs beside the app, unless both might ask a question at the same time.
+        let signed_in = OnceLock::new();
+        if app.source.is_none() || sign_in_may_prompt() {
+            let client = sign_in(config.region.as_deref(), config).await;
+            signed_in.get_or_init(|| client);
         }
-        let region = self.region.as_deref();
         let synthesis = Synthesis {
-            app: &app,
+            runner: Runner { app: &app, config, client: &|| signed_in.wait().clone().ok() },
             all: self.all,
             exclusively: self.exclusively,
-            region,
             standby,
-            output,
             terminal,
             lock: Cell::default(),
         };
+
         let began = Instant::now();
-        let (bundled, signed_in, commit) = thread::scope(|scope| {
-            let signing_in =
-                scope.spawn(|| app.source.as_ref().and_then(|_| sign_in_beside_cdk(region, output)));
+        let (bundled, commit) = thread::scope(|scope| {
+            scope.spawn(|| signed_in.get_or_init(|| sign_in_beside_app(config)));
             let commit = scope.spawn(|| app.commit());
-            (synthesis.begin(), signing_in.join().unwrap_or_default(), commit.join().unwrap_or_default())
+            (synthesis.begin(), commit.join().unwrap_or_default())
         });
         let bundled = bundled?;
         let first_run = began.elapsed();
+
         let zip = app.zip()?;
-        let client = match signed_in {
-            Some(client) => client?,
-            None => sign_in(region, output).await?,
-        };
-        announce(&client, output, terminal);
+        let client = signed_in.wait().clone()?;
+        announce(&client, config, terminal);
+
         if !input.options.publish_only {
             input.commit = commit;
         }
-        input.stacks = if self.all { top_level(&app, &client)? } else { app.stacks.clone() };
-        input.region.clone_from(&self.region);
+        input.stacks = self.stacks(&app, zip.as_deref(), &client)?;
+        input.region.clone_from(&config.region);
         input.options.exclusively = self.exclusively;
+
         let began = Instant::now();
-        let manifests = synthesis.complete(bundled, &selection(&input, &client)?)?;
+        let selected = selection(&input, &client)?;
+        let manifests = synthesis.complete(bundled, &selected)?;
         synthesis.report(first_run + began.elapsed());
+        if self.strict {
+            app.inspect(zip.as_deref(), |assembly, documents| {
+                refuse_warnings(assembly, &selected, documents)
+            })??;
+        }
+
         let upload = match zip {
             Some(zip) => Upload::Zip(zip),
             None => Upload::Folder(Assembly::open_for(&app.assembly, manifests.as_ref(), &terminal.meter())?),
@@ -249,18 +259,46 @@ impl StackSelection {
         let lock = synthesis.lock.take();
         Ok(Request { app: Some(app), upload: Some(upload), lock, ..Request::new(client, input) })
     }
+
+    /// Returns the names for the input of the run.
+    fn stacks(&self, app: &App, zip: Option<&[u8]>, client: &Client) -> Result<Vec<String>> {
+        let names = app.inspect(zip, |assembly, _| {
+            let words = if self.all { top_level(app, assembly, client)? } else { app.stacks.clone() };
+            patterns::for_input(assembly, &words, &client.account)
+        });
+        match names {
+            // The run says what is wrong with an assembly.
+            Err(_) if !self.all => Ok(app.stacks.clone()),
+            names => names?,
+        }
+    }
+}
+
+fn refuse_warnings(
+    assembly: &assembly::tree::Assembly,
+    request: &assembly::Request,
+    documents: Documents<'_>,
+) -> Result<()> {
+    let stacks: Vec<_> = patterns::at(assembly, &chosen(assembly, request, documents)).collect();
+    let Some(warning) = Findings::of(&stacks, documents).warnings.into_iter().next() else { return Ok(()) };
+
+    Err(Error::of(
+        Code::SynthesisFailed,
+        format!("the app has warnings, which `--strict` refuses: {warning}"),
+    )
+    .hint("correct or acknowledge them in the app"))
 }
 
 impl PlanArguments {
-    pub async fn request(&self, output: &Output, terminal: &Terminal) -> Result<Request> {
-        self.request_with(&Standby::default(), output, terminal).await
+    pub async fn request(&self, config: &Config, terminal: &Terminal) -> Result<Request> {
+        self.request_with(&Standby::default(), config, terminal).await
     }
 
     /// Does the same as [`Self::request`], with a synthesis that may have been started already.
     pub async fn request_with(
         &self,
         standby: &Standby,
-        output: &Output,
+        config: &Config,
         terminal: &Terminal,
     ) -> Result<Request> {
         let mut input = StartDeploy {
@@ -270,11 +308,7 @@ impl PlanArguments {
             recreate: [&self.recreate[..], &self.recreate_via_cc_api, &self.recreate_via_sdk_provider]
                 .concat(),
             allow_data_loss: self.allow_data_loss.clone(),
-            stack_tags: if self.tags.is_empty() {
-                self.selection.of.app()?.settings.tags()?
-            } else {
-                self.tags.iter().cloned().collect()
-            },
+            stack_tags: self.tags.iter().cloned().collect(),
             notification_arns: self.notification_arns.clone(),
             prune: self.prune,
             expire_in: self.expire_in.clone(),
@@ -291,7 +325,7 @@ impl PlanArguments {
             input.options.on_export_removal = OnExportRemoval::Retire;
         }
         input.options.on_data_loss = self.on_data_loss();
-        let mut request = Box::pin(self.selection.request(input, standby, output, terminal)).await?;
+        let mut request = Box::pin(self.selection.request(input, standby, config, terminal)).await?;
         if let Some(app) = &request.app {
             request.input.app_name =
                 self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
@@ -352,7 +386,7 @@ impl PlanArguments {
     }
 
     /// Returns the request for a plan that was made earlier.
-    pub async fn request_of_plan(&self, id: String, output: &Output, terminal: &Terminal) -> Result<Request> {
+    pub async fn request_of_plan(&self, id: String, config: &Config, terminal: &Terminal) -> Result<Request> {
         let mut input = StartDeploy {
             plan_id: Some(id),
             allow_data_loss: self.allow_data_loss.clone(),
@@ -365,18 +399,20 @@ impl PlanArguments {
             role_path: self.role_path.clone(),
             ..Self::default()
         };
-        if *self != allowed {
+        let names_app =
+            ["app", "context", "output", "region"].iter().any(|flag| config.is_on_command_line(flag));
+        if *self != allowed || names_app {
             let message = "a plan has its app, its stacks and its parameters already";
             return Err(Error::of(Code::InvalidInput, message)
                 .hint("give these arguments to `cdkdctl plan`, and deploy the id that it prints"));
         }
-        let client = connect_in(None, output, terminal).await?;
+        let client = connect(config, terminal).await?;
         Ok(Request::new(client, input))
     }
 }
 
 /// Returns what an input says about the stacks that it selects.
-fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
+pub fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
     Ok(assembly::Request {
         stacks: input.stacks.clone(),
         exclusively: input.options.exclusively,
@@ -407,11 +443,15 @@ impl Request {
     fn accounts(&self) -> Result<Option<Accounts>> {
         let Some(app) = &self.app else { return Ok(None) };
         let request = selection(&self.input, &self.client)?;
-        let zip = match &self.upload {
-            Some(Upload::Zip(zip)) => Some(zip.as_slice()),
+        Ok(app.accounts(self.zip(), &request))
+    }
+
+    /// Returns the content of the assembly, if it is a zip that is not uploaded yet.
+    pub fn zip(&self) -> Option<&[u8]> {
+        match &self.upload {
+            Some(Upload::Zip(zip)) => Some(zip),
             _ => None,
-        };
-        Ok(app.accounts(zip, &request))
+        }
     }
 
     /// Returns the types of the resources in a stack of the app and in its nested stacks, by their ids.
@@ -440,29 +480,21 @@ impl Request {
         self.installations.is_some()
     }
 
-    /// Returns a setting of the app, or of that in the current folder.
-    pub fn setting<T>(&self, get: impl FnOnce(&Settings) -> Result<T>) -> Result<T> {
-        match &self.app {
-            Some(app) => get(&app.settings),
-            None => get(&Settings::of(Path::new("."))?),
-        }
-    }
-
     /// Prints the commands of AWS that upload the app and start the run.
-    pub fn print(mut self, output: &Output, terminal: &Terminal) {
+    pub fn print(mut self, config: &Config, terminal: &Terminal) {
         if let (Some(upload), Some(app)) = (&self.upload, &self.app) {
             let assembly = print::quoted(&app.assembly.to_string_lossy());
             let (file, address) = match upload {
                 Upload::Zip(zip) => (assembly, self.client.address_of_zip(zip)),
                 Upload::Folder(folder) => {
-                    print::command(output, terminal, &format!("(cd {assembly} && zip -qr /tmp/app.zip .)"));
+                    print::command(config, terminal, &format!("(cd {assembly} && zip -qr /tmp/app.zip .)"));
                     ("/tmp/app.zip".to_owned(), self.client.address_of(folder))
                 }
             };
-            print::command(output, terminal, &format!("aws s3 cp {file} {address}"));
+            print::command(config, terminal, &format!("aws s3 cp {file} {address}"));
             self.input.assembly = Some(address);
         }
-        print::start(output, terminal, &self.client, Machine::Deploy, &json!(self.whole_input()));
+        print::start(config, terminal, &self.client, Machine::Deploy, &json!(self.whole_input()));
     }
 
     pub const fn waits_in_line(&self) -> bool {

@@ -8,35 +8,38 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
-use crate::app::AppOptions;
-use crate::select::{Deployed, resources_of};
+use crate::config::Config;
+use crate::deployed::{Deployed, resources_of};
+use crate::print;
+use crate::region_runs::NamedStacks;
 use crate::terminal::{Color, Terminal};
-use crate::{Output, print};
 
 #[derive(Args)]
 pub struct Resources {
     /// The name or the construct path of a stack, or the physical id or the ARN of a resource in any stack
     #[arg(value_name = "STACK | ID | ARN")]
-    name: String,
-    /// The region of the stack, if it is deployed in more than one
-    #[arg(long)]
-    region: Option<String>,
+    pub name: String,
 }
 
 impl Resources {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let Self { name, region } = self;
-        if output.print {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let Self { name } = self;
+        if config.print {
             print::command(
-                output,
+                config,
                 terminal,
                 "aws s3 cp s3://STATE-BUCKET/STATE-PREFIX/STACK/REGION/state.json - | jq .resources",
             );
             return Ok(());
         }
-        let client = connect(output, terminal).await?;
+        let client = connect(config, terminal).await?;
+        let deployed = Deployed { client: &client, config, terminal };
+        let region = config.only_region();
+
         let of_stack = async {
-            let stack: StackName = name.parse().map_err(|_| Error::of(Code::StackNotFound, ""))?;
+            name.parse::<StackName>().map_err(|_| Error::of(Code::StackNotFound, ""))?;
+            let (stack, region) = deployed.name().await?;
+            let stack: StackName = stack.parse()?;
             client.resources(&client.find_stack(stack.root().as_str(), region.as_deref()).await?).await
         };
         let (mut resources, mut is_search) = match of_stack.await {
@@ -45,18 +48,15 @@ impl Resources {
         };
         // A physical id may look like the construct path of a stack, and needs no synthesis.
         if is_search && resources.is_empty() && name.contains('/') && !name.contains(':') {
-            let names = std::slice::from_ref(&name);
-            let in_app =
-                Deployed { names, region: region.as_deref(), all: false, options: &AppOptions::default() };
-            let (stacks, region) = match in_app.find(&client, output, terminal).await {
-                Err(error) if error.is(Code::AppNotFound) => (Vec::new(), None),
+            let NamedStacks { stacks, region } = match deployed.find().await {
+                Err(error) if error.is(Code::AppNotFound) => NamedStacks::of([]),
                 found => found?,
             };
             resources = resources_of(&client, &stacks, region.as_deref()).await;
             is_search = stacks.len() > 1;
         }
         resources.retain(|resource| {
-            region.as_deref().is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
+            region.is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
         });
         if is_search && resources.is_empty() {
             let message = format!(
@@ -65,7 +65,7 @@ impl Resources {
             return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
         }
         resources.sort_by(|a, b| (&a.stack, a.name()).cmp(&(&b.stack, b.name())));
-        if output.json {
+        if config.json {
             terminal.print(&format!("{:#}", resources.iter().map(as_json).collect::<Value>()));
             return Ok(());
         }

@@ -11,25 +11,26 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::print;
 use crate::terminal::Terminal;
-use crate::{Output, print};
 
 const FUNCTION: &str = "cdkd-save-state";
 
 #[derive(Args)]
 pub struct Restore {
     /// The name or the construct path of the stack
-    #[arg(value_parser = crate::select::stack_argument)]
-    stack: String,
-    /// The region of the stack, if it is known in more than one
-    #[arg(long)]
-    region: Option<String>,
+    pub stack: String,
     /// Declares that the present record, or its absence, is meant
     #[arg(long)]
     accept: bool,
     /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
+    /// The region of the stack, once it is found.
+    #[arg(skip)]
+    region: Option<String>,
 }
 
 /// The response of the function.
@@ -41,12 +42,13 @@ struct Restored {
 }
 
 impl Restore {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        if output.print {
-            print::invoke(output, terminal, FUNCTION, &self.payload(false));
+    pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        (self.stack, self.region) = Deployed { client: &client, config, terminal }.name().await?;
+        if config.print {
+            print::invoke(config, terminal, FUNCTION, &self.payload(false));
             return Ok(());
         }
-        let client = connect(output, terminal).await?;
 
         let (response, planned) = invoke(&client, &self.payload(true)).await?;
         let key = &planned.key;
@@ -54,7 +56,7 @@ impl Restore {
             let text = format!(
                 "The state record of {key} is the one that cdkd has written last, so nothing is restored."
             );
-            terminal.print(&if output.json { format!("{response:#}") } else { text });
+            terminal.print(&if config.json { format!("{response:#}") } else { text });
             return Ok(());
         }
 
@@ -74,7 +76,7 @@ impl Restore {
         }
 
         let (response, _) = invoke(&client, &self.payload(false)).await?;
-        terminal.print(&if output.json { format!("{response:#}") } else { done });
+        terminal.print(&if config.json { format!("{response:#}") } else { done });
         Ok(())
     }
 

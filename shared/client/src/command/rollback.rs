@@ -13,29 +13,26 @@ use cdkd_core::run::rollback::target::NamedStacks;
 use clap::Args;
 
 use crate::account::connect;
-use crate::app::{App, AppOptions};
 use crate::app_folder::is_app;
 use crate::approve::{Approver, deploy, level};
+use crate::config::Config;
+use crate::deployed::Deployed;
 use crate::request::{Request, by_name, of_stack, parameter};
 use crate::settings::Settings;
 use crate::terminal::Terminal;
-use crate::{Output, moves, show};
+use crate::{moves, region_runs, show};
 
 #[derive(Args, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Rollback {
     /// The names or construct paths of stacks, or patterns; defaults to all stacks of the deploy
-    #[arg(value_parser = crate::select::stack_argument)]
-    stacks: Vec<String>,
+    pub stacks: Vec<String>,
     /// The run or the commit to go back to, with `~1` for the state just before it; by default the last deploy is undone
     #[arg(long, value_name = "RUN | COMMIT")]
     to: Option<String>,
     /// The app whose last deploy is undone; defaults to `appName` in `cdk.json`, or else the app in this folder, or else your own last deploy is meant
     #[arg(long, value_name = "NAME")]
     app_name: Option<String>,
-    /// Selects only stacks of this region
-    #[arg(long)]
-    region: Option<String>,
     /// A value for a parameter, instead of the one that the earlier deploy had
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
@@ -76,23 +73,30 @@ pub struct Rollback {
 }
 
 impl Rollback {
-    /// Returns the rollback of these stacks to how they were before a run. It asks only about what it deletes.
-    pub fn before_run(stacks: &[RecordKey], run: &str) -> Self {
-        Self {
-            stacks: stacks.iter().map(|key| key.stack.to_string()).collect(),
+    /// Rolls these stacks back to how they were before a run. It asks only about what it deletes.
+    pub async fn before_run(
+        client: &Client,
+        stacks: &[RecordKey],
+        run: &str,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        let rollback = Self {
             to: Some(format!("{run}{BEFORE}")),
             require_approval: Some(Approval::Destructive),
             ..Self::default()
-        }
+        };
+        let input = rollback.input(region_runs::NamedStacks::of(stacks))?;
+        Box::pin(rollback.go_back(Request::new(client.clone(), input), config, terminal)).await
     }
 
-    fn input(&self) -> Result<StartDeploy> {
+    fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
         let of_settings = || Settings::of(Path::new("."))?.app_name();
         let mut input = StartDeploy {
             rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
             app_name: self.app_name.clone().map_or_else(of_settings, |name| Ok(Some(name)))?,
-            stacks: self.stacks.clone(),
-            region: self.region.clone(),
+            stacks: named.stacks,
+            region: named.region,
             parameters: by_name(&self.parameters),
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             move_resources: moves::read(&self.moves)?,
@@ -115,20 +119,27 @@ impl Rollback {
     }
 
     /// Returns the deploy that is meant in the folder of an app without a name. Only its stacks tell which deploys are its own.
-    async fn target_of_app(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<String> {
-        let mut app = App::find(&[], &AppOptions::default())?;
-        // The last synthesis is good enough, and the app may be broken now.
-        if app.all_stacks().is_err() {
-            app.list(self.region.as_deref(), output, terminal)?;
-        }
-        let patterns: Vec<String> =
-            app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name).collect();
-        let region = self.region.as_deref().map(str::parse).transpose()?;
-        if patterns.is_empty() {
-            return Err(Error::of(Code::StackNotFound, "the app has no stacks"));
-        }
+    async fn target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
+        let Deployed { client, config, terminal } = deployed;
+        let assembly = match deployed.app()? {
+            Ok((_, assembly)) => assembly,
+            Err(error) => {
+                let last = config.app()?.all_stacks().map_err(|_| error)?;
+                terminal.warn("the app cannot run, so the stacks of its last synthesis are meant");
+                last
+            }
+        };
 
-        let stacks = NamedStacks { patterns, region };
+        let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+        if keys.is_empty() {
+            return Err(Error::of(Code::StackNotFound, "the app has no stacks in this account and region"));
+        }
+        let named = region_runs::NamedStacks::of(keys.keys());
+        let stacks = NamedStacks {
+            patterns: named.stacks,
+            region: named.region.as_deref().map(str::parse).transpose()?,
+        };
+
         let Some(given) = &self.to else { return client.before_last_deploy(stacks).await };
         let rollback_to = client.resolve_commit(given, &stacks).await?;
         if client.stacks_of_deploy(&rollback_to).await?.iter().any(|key| stacks.have(key)) {
@@ -140,29 +151,36 @@ impl Rollback {
             .hint("run the command in the folder of its own app, or name the stacks"))
     }
 
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        Box::pin(self.go_back(output, terminal)).await.map_err(with_hint_at_earlier_deploys)
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let rolling_back = async {
+            let client = connect(config, terminal).await?;
+            let deployed = Deployed { client: &client, config, terminal };
+
+            let mut input = self.input(deployed.names().await?)?;
+            let has_app = is_app(Path::new(".")) || config.app_options.app.is_some();
+            if input.app_name.is_none() && self.stacks.is_empty() && has_app {
+                input.rollback_to = Some(self.target_of_app(deployed).await?);
+            }
+            self.go_back(Request::new(client, input), config, terminal).await
+        };
+        Box::pin(rolling_back).await.map_err(with_hint_at_earlier_deploys)
     }
 
-    async fn go_back(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let mut request = Request::new(connect(output, terminal).await?, self.input()?);
-        if request.input.app_name.is_none() && self.stacks.is_empty() && is_app(Path::new(".")) {
-            request.input.rollback_to = Some(self.target_of_app(&request.client, output, terminal).await?);
-        }
+    async fn go_back(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
         let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver {
             approval: self.require_approval.or(Some(default)),
             is_agreed: self.yes,
             is_installation_proven: false,
         };
-        if output.print {
+        if config.print {
             request.input.options.require_approval = approver.demanded();
-            request.print(output, terminal);
+            request.print(config, terminal);
             return Ok(());
         }
         if self.dry_run {
             let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
-            let text = if output.json {
+            let text = if config.json {
                 format!("{:#}", planned.result)
             } else {
                 show::colored_plan(&planned.plan_text(terminal), terminal)
@@ -175,7 +193,7 @@ impl Rollback {
             terminal.note(show::summary(&ended.view, terminal).trim_end());
             return Err(error);
         }
-        terminal.print(&show::result(&ended, output.json, terminal));
+        terminal.print(&show::result(&ended, config.json, terminal));
         Ok(())
     }
 }

@@ -9,11 +9,12 @@ use clap::Args;
 use serde_json::json;
 
 use crate::account::connect;
+use crate::config::Config;
 use crate::follow::{folder_of, look_on, read_result, stacks_of_run, steps_of_ended};
+use crate::print;
 use crate::settings::write;
 use crate::show::{self, RunRow};
 use crate::terminal::Terminal;
-use crate::{Output, print};
 
 /// The most runs that Step Functions lists at once.
 const MOST_RUNS: i32 = 1000;
@@ -26,15 +27,15 @@ pub struct Runs {
 }
 
 impl Runs {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        if output.print {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        if config.print {
             for machine in [Machine::Deploy, Machine::Destroy] {
                 let arn = client.machine(machine);
                 let most = self.number;
                 let line =
                     format!("aws stepfunctions list-executions --max-items {most} --state-machine-arn {arn}");
-                print::command(output, terminal, &line);
+                print::command(config, terminal, &line);
             }
             return Ok(());
         }
@@ -58,7 +59,7 @@ impl Runs {
                 input: seen.input,
             });
         }
-        terminal.print(&show::runs(&rows, output.json));
+        terminal.print(&show::runs(&rows, config.json));
         Ok(())
     }
 }
@@ -85,19 +86,19 @@ pub struct OfRun {
 }
 
 impl OfRun {
-    pub async fn logs(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
+    pub async fn logs(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
         let execution = self.find(&client, true).await?;
-        if output.print {
+        if config.print {
             let line = format!("aws stepfunctions describe-execution --execution-arn {execution}");
-            print::command(output, terminal, &line);
+            print::command(config, terminal, &line);
             return Ok(());
         }
         let ended = match client.poll(&execution).await? {
             Some(outcome) => {
                 let folder = folder_of(&execution);
                 let ended = read_result(&client, &folder, &outcome).await;
-                if !output.json {
+                if !config.json {
                     steps_of_ended(&client, &folder, &ended, terminal)
                         .await
                         .iter()
@@ -108,14 +109,14 @@ impl OfRun {
             None => look_on(&client, &execution, terminal).await?,
         };
         if let Some(plan) = ended.plan.as_ref()
-            && !output.json
+            && !config.json
         {
             terminal.print(&show::colored_plan(plan, terminal));
         } else {
-            terminal.print(&show::result(&ended, output.json, terminal));
+            terminal.print(&show::result(&ended, config.json, terminal));
         }
         let Some(error) = ended.error else { return Ok(()) };
-        if output.json {
+        if config.json {
             return Ok(());
         }
         terminal.print(&format!("\n{}", terminal.for_results().error(&error)));
@@ -166,15 +167,15 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
         let execution = self.of.find(&client, false).await?;
         let name = show::short(execution_name(&execution));
         let key = format!("{}/timeline.html", folder_of(&execution));
-        if output.print {
+        if config.print {
             let bucket = format!("cdkd-runs-{}-{}", client.account, client.region);
             print::command(
-                output,
+                config,
                 terminal,
                 &format!("aws s3 cp {} .", print::quoted(&format!("s3://{bucket}/{key}"))),
             );
@@ -192,7 +193,7 @@ impl Timeline {
         };
         let file = self.html.unwrap_or_else(|| format!("timeline-{name}.html").into());
         write(&file, &String::from_utf8_lossy(&page))?;
-        terminal.print(&if output.json {
+        terminal.print(&if config.json {
             format!("{:#}", json!({ "file": file }))
         } else {
             file.display().to_string()

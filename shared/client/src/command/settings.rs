@@ -49,7 +49,12 @@ impl Settings {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        self.files.iter().any(|(_, settings)| !settings[name].is_null())
+        self.file_with(name).is_some()
+    }
+
+    /// Returns the file from which a setting comes.
+    pub fn file_with(&self, name: &str) -> Option<&Path> {
+        self.files.iter().find(|(_, settings)| !settings[name].is_null()).map(|(file, _)| file.as_path())
     }
 
     /// Returns the tags of all stacks.

@@ -13,6 +13,9 @@ use serde_json::{Value, json};
 use crate::follow::Ended;
 use crate::terminal::{Color, Terminal, span, table};
 
+/// The JSON of a command that has needed no run.
+pub const NO_STACKS: &str = r#"{"stacks": []}"#;
+
 /// How many stacks are named, before only their number is shown.
 const LISTED: usize = 10;
 

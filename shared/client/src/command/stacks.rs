@@ -8,98 +8,95 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::print;
 use crate::readers::OutputReads;
 use crate::show::plain;
 use crate::terminal::{Color, Terminal};
-use crate::{Output, print};
 
 /// A deployed stack.
 #[derive(Args)]
 pub struct OfStack {
     /// The name or the construct path of the stack
-    #[arg(value_parser = crate::select::stack_argument)]
-    stack: String,
-    /// The region of the stack, if it is deployed in more than one
-    #[arg(long)]
-    region: Option<String>,
+    pub stack: String,
 }
 
-impl OfStack {
-    fn payload(&self, client: &Client) -> Value {
-        json!({ "stack": self.stack, "region": self.region.as_deref().unwrap_or(client.region.as_str()) })
-    }
+fn payload(stack: &str, region: Option<&str>, client: &Client) -> Value {
+    json!({ "stack": stack, "region": region.unwrap_or(client.region.as_str()) })
+}
 
-    pub async fn uses(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        if output.print {
-            print::invoke(output, terminal, "cdkd-strong-ref-scan", &self.payload(&client));
-            return Ok(());
-        }
-        let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
-        let (found, reads) = futures::join!(client.consumers(&key), OutputReads::load(&client));
-        let (consumers, warnings) = found?;
-        let reads = reads?;
-        let readers: Vec<_> = reads.of_producer(&key).collect();
-        if output.json {
-            let imports = consumers
-                .iter()
-                .map(|consumer| json!({ "stack": consumer.stack, "region": consumer.region, "export": consumer.export }));
-            let reads = readers
-                .iter()
-                .map(|(reader, read)| json!({ "stack": reader.stack, "region": reader.region, "output": read.output }));
-            terminal.print(&format!("{:#}", imports.chain(reads).collect::<Value>()));
-            return Ok(());
-        }
-        for warning in &warnings {
-            terminal.note(&format!("{}: {warning}", terminal.paint(Color::Yellow, "warning")));
-        }
-        if consumers.is_empty() && readers.is_empty() {
-            let subject = if warnings.is_empty() { "no stack" } else { "no other stack" };
-            terminal.print(&format!("{subject} imports from {key} or reads its outputs"));
-            return Ok(());
-        }
-        let resources = client.resources(&key).await.unwrap_or_default();
-        let paths = resources
-            .into_iter()
-            .filter_map(|resource| Some((resource.address().clone(), resource.path?)))
-            .collect();
-        let in_words =
-            |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };
-        for Consumer { stack, region, export } in consumers {
-            terminal.print(&match in_words(&export) {
-                Some(words) => format!("{stack} ({region}) uses {}", one_line(&words)),
-                None => format!("{stack} ({region}) imports `{export}`"),
-            });
-        }
-        for (reader, read) in readers {
-            let source =
-                if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
-            let value =
-                in_words(&read.output).unwrap_or_else(|| format!("the output `{}`{source}", read.output));
-            let problem = read.problem().map(|problem| format!(", {problem}")).unwrap_or_default();
-            terminal.print(&one_line(&format!("{reader} reads {value}{problem}")));
-        }
-        Ok(())
+pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
+    let client = connect(config, terminal).await?;
+    let (stack, region) = Deployed { client: &client, config, terminal }.name().await?;
+    if config.print {
+        print::invoke(config, terminal, "cdkd-strong-ref-scan", &payload(&stack, region.as_deref(), &client));
+        return Ok(());
     }
-
-    pub async fn unlock(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let mut payload = self.payload(&client);
-        payload["action"] = json!("unlock");
-        if output.print {
-            print::invoke(output, terminal, "cdkd-save-state", &payload);
-            return Ok(());
-        }
-        let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
-        payload["region"] = json!(key.region);
-        let response = client.invoke("cdkd-save-state", &payload).await?;
-        terminal.print(&match (output.json, response["unlocked"] == true) {
-            (true, _) => format!("{response:#}"),
-            (false, true) => format!("{key} is unlocked; {} held the lock", plain(&response["holder"])),
-            (false, false) => format!("{key} was not locked"),
+    let key = client.find_stack(&stack, region.as_deref()).await?;
+    let (found, reads) = futures::join!(client.consumers(&key), OutputReads::load(&client));
+    let (consumers, warnings) = found?;
+    let reads = reads?;
+    let readers: Vec<_> = reads.of_producer(&key).collect();
+    if config.json {
+        let imports = consumers
+            .iter()
+            .map(|consumer| json!({ "stack": consumer.stack, "region": consumer.region, "export": consumer.export }));
+        let reads = readers.iter().map(
+            |(reader, read)| json!({ "stack": reader.stack, "region": reader.region, "output": read.output }),
+        );
+        terminal.print(&format!("{:#}", imports.chain(reads).collect::<Value>()));
+        return Ok(());
+    }
+    for warning in &warnings {
+        terminal.note(&format!("{}: {warning}", terminal.paint(Color::Yellow, "warning")));
+    }
+    if consumers.is_empty() && readers.is_empty() {
+        let subject = if warnings.is_empty() { "no stack" } else { "no other stack" };
+        terminal.print(&format!("{subject} imports from {key} or reads its outputs"));
+        return Ok(());
+    }
+    let resources = client.resources(&key).await.unwrap_or_default();
+    let paths = resources
+        .into_iter()
+        .filter_map(|resource| Some((resource.address().clone(), resource.path?)))
+        .collect();
+    let in_words =
+        |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };
+    for Consumer { stack, region, export } in consumers {
+        terminal.print(&match in_words(&export) {
+            Some(words) => format!("{stack} ({region}) uses {}", one_line(&words)),
+            None => format!("{stack} ({region}) imports `{export}`"),
         });
-        Ok(())
     }
+    for (reader, read) in readers {
+        let source =
+            if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
+        let value = in_words(&read.output).unwrap_or_else(|| format!("the output `{}`{source}", read.output));
+        let problem = read.problem().map(|problem| format!(", {problem}")).unwrap_or_default();
+        terminal.print(&one_line(&format!("{reader} reads {value}{problem}")));
+    }
+    Ok(())
+}
+
+pub async fn unlock(config: &Config, terminal: &Terminal) -> Result<()> {
+    let client = connect(config, terminal).await?;
+    let (stack, region) = Deployed { client: &client, config, terminal }.name().await?;
+    let mut payload = payload(&stack, region.as_deref(), &client);
+    payload["action"] = json!("unlock");
+    if config.print {
+        print::invoke(config, terminal, "cdkd-save-state", &payload);
+        return Ok(());
+    }
+    let key = client.find_stack(&stack, region.as_deref()).await?;
+    payload["region"] = json!(key.region);
+    let response = client.invoke("cdkd-save-state", &payload).await?;
+    terminal.print(&match (config.json, response["unlocked"] == true) {
+        (true, _) => format!("{response:#}"),
+        (false, true) => format!("{key} is unlocked; {} held the lock", plain(&response["holder"])),
+        (false, false) => format!("{key} was not locked"),
+    });
+    Ok(())
 }
 
 #[derive(Args)]
@@ -110,14 +107,14 @@ pub struct Graph {
 }
 
 impl Graph {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let format = if output.json { "json" } else { &self.format };
-        if output.print {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let format = if config.json { "json" } else { &self.format };
+        if config.print {
             let payload = json!({ "action": "graph", "format": format });
-            print::invoke(output, terminal, "cdkd-strong-ref-scan", &payload);
+            print::invoke(config, terminal, "cdkd-strong-ref-scan", &payload);
             return Ok(());
         }
-        terminal.print(&connect(output, terminal).await?.graph(format).await?);
+        terminal.print(&connect(config, terminal).await?.graph(format).await?);
         Ok(())
     }
 }

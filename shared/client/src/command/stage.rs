@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use cdkd_client::Result;
-use cdkd_core::assembly::select::{find_stacks, stack_not_found};
+use cdkd_core::assembly::select::stack_not_found;
 use cdkd_core::assembly::tree::Assembly;
 
 use crate::app::read_stacks;
+use crate::patterns::{self, Wildcards};
 
 pub struct Stage {
     /// The outermost assembly.
@@ -30,18 +31,12 @@ impl Stage {
     }
 
     /// Returns the paths of the stage's stacks that match the patterns. Without patterns, these are all.
-    pub fn select(&self, patterns: &[String]) -> Result<Vec<String>> {
-        let mut selected = Vec::new();
-        for pattern in patterns {
-            let found = find_stacks(&self.stacks, pattern);
-            if found.is_empty() {
-                return Err(stack_not_found(&self.stacks, pattern).into());
-            }
-            selected.extend(found);
+    pub fn select(&self, words: &[String]) -> Result<Vec<String>> {
+        let selected = patterns::select(&self.stacks, words, Wildcards::AlsoNames)?;
+        if selected.is_empty() {
+            return Err(stack_not_found(&self.stacks, &words.join(" ")).into());
         }
-        let stacks = self.stacks.stacks.iter().enumerate();
-        let selected = stacks.filter(|(index, _)| patterns.is_empty() || selected.contains(index));
-        Ok(selected.map(|(_, stack)| stack.artifact.display_name.clone()).collect())
+        Ok(patterns::at(&self.stacks, &selected).map(|stack| stack.artifact.display_name.clone()).collect())
     }
 }
 

@@ -16,28 +16,29 @@ use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::config::Config;
 use crate::follow::now;
 use crate::readers::OutputReads;
 use crate::terminal::{Color, Terminal, date, span, table};
-use crate::{Output, print, show};
+use crate::{print, show};
 
 /// How many stacks or resources a line names.
 const NAMED: usize = 10;
 
 const RECORD_LOST: &str = "record lost";
 
-pub async fn run(output: &Output, terminal: &Terminal) -> Result<()> {
-    let client = connect(output, terminal).await?;
-    if output.print {
+pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
+    let client = connect(config, terminal).await?;
+    if config.print {
         let line = "aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'";
-        print::command(output, terminal, line);
-        print::command(output, terminal, "aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
+        print::command(config, terminal, line);
+        print::command(config, terminal, "aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
         return Ok(());
     }
 
     let stacks = client.stacks().await?;
     let details = Box::pin(Details::read(&client, &stacks, terminal)).await;
-    if output.json {
+    if config.json {
         let unlisted =
             details.lost.iter().filter(|lost| stacks.iter().all(|stack| stack.key != lock_of(&lost.key)));
         let rows: Value = stacks

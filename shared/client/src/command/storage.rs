@@ -6,8 +6,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::config::Config;
+use crate::print;
 use crate::terminal::{Terminal, table};
-use crate::{Output, print};
 
 const FUNCTION: &str = "cdkd-bootstrap";
 
@@ -15,6 +16,7 @@ const FUNCTION: &str = "cdkd-bootstrap";
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Bootstrap {
     /// The region; defaults to the region of the installation
+    #[arg(id = "storage_region", value_name = "REGION")]
     region: Option<String>,
     /// The name of the bucket for files
     #[arg(long, value_name = "NAME")]
@@ -37,18 +39,18 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let mut payload = json!({
-            "action": self.destroy.then_some("destroy"), "region": self.region, "assetBucket": self.asset_bucket,
+            "action": self.destroy.then_some("destroy"), "region": self.region.as_ref().or(config.region.as_ref()), "assetBucket": self.asset_bucket,
             "containerRepo": self.container_repo, "force": self.force.then_some(true),
             "assets": self.no_assets.then_some(false), "useCdkBootstrapAssets": self.no_assets.then_some(true),
         });
         payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
-        let asks = self.destroy && !self.yes && !output.print;
+        let asks = self.destroy && !self.yes && !config.print;
         if asks && !terminal.confirm("Delete the asset storage of the region?")? {
             return Ok(());
         }
-        invoke(&payload, output, terminal).await.map(drop)
+        invoke(&payload, config, terminal).await.map(drop)
     }
 }
 
@@ -60,8 +62,8 @@ pub enum State {
     Restore(crate::restore::Restore),
 }
 
-pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
-    let Some(response) = invoke(&json!({ "action": "info" }), output, terminal).await? else { return Ok(()) };
+pub async fn info(config: &Config, terminal: &Terminal) -> Result<()> {
+    let Some(response) = invoke(&json!({ "action": "info" }), config, terminal).await? else { return Ok(()) };
     let info = StorageInfo::read(&response)?;
     let mut rows = vec![
         vec!["state bucket".to_owned(), info.state_bucket],
@@ -90,22 +92,22 @@ pub async fn info(output: &Output, terminal: &Terminal) -> Result<()> {
 }
 
 /// Invokes the function until it is done, and prints its message. Returns its response if more may be said to a person.
-async fn invoke(payload: &Value, output: &Output, terminal: &Terminal) -> Result<Option<Value>> {
-    if output.print {
-        print::invoke(output, terminal, FUNCTION, payload);
+async fn invoke(payload: &Value, config: &Config, terminal: &Terminal) -> Result<Option<Value>> {
+    if config.print {
+        print::invoke(config, terminal, FUNCTION, payload);
         return Ok(None);
     }
-    let client = connect(output, terminal).await?;
+    let client = connect(config, terminal).await?;
     let response = loop {
         let response = client.invoke(FUNCTION, payload).await?;
         if response["done"] != false {
             break response;
         }
     };
-    terminal.print(&if output.json {
+    terminal.print(&if config.json {
         format!("{response:#}")
     } else {
         terminal.fit_result(response["message"].as_str().unwrap_or_default())
     });
-    Ok(if output.json { None } else { Some(response) })
+    Ok(if config.json { None } else { Some(response) })
 }

@@ -13,7 +13,8 @@ use cdkd_core::timestamp::Timestamp;
 use console::{Term, truncate_str};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::{Output, show};
+use crate::config::Config;
+use crate::show;
 
 /// How often the progress is redrawn while nothing new is known.
 const TICK: Duration = Duration::from_millis(100);
@@ -33,13 +34,12 @@ const MARKS: [(char, u8); 6] = [
 ];
 
 #[derive(Clone, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each stands for a switch of the command line")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Terminal {
     /// Whether only results are printed.
     quiet: bool,
     verbose: bool,
-    /// Whether nothing is asked.
-    ci: bool,
+    has_person: bool,
     /// Whether the progress goes to the standard output.
     logs_to_output: bool,
     /// The lines at the bottom that change. Without a terminal, or if only results are printed, there are none.
@@ -117,9 +117,9 @@ impl OutputStyle {
 }
 
 impl Terminal {
-    pub fn new(output: &Output) -> Self {
-        let quiet = output.quiet || output.json;
-        let live = (!quiet && !output.ci && io::stderr().is_terminal()).then(ProgressBar::new_spinner);
+    pub fn new(config: &Config) -> Self {
+        let quiet = config.quiet || config.json;
+        let live = (!quiet && !config.ci && io::stderr().is_terminal()).then(ProgressBar::new_spinner);
         if let Some(live) = &live
             && let Ok(style) = ProgressStyle::with_template("{msg}")
         {
@@ -129,11 +129,14 @@ impl Terminal {
             quiet,
             live,
             prefix: String::new(),
-            verbose: output.verbose,
-            ci: output.ci,
-            logs_to_output: output.ci && !quiet,
-            progress: OutputStyle::of(&Term::stderr(), output.no_color),
-            results: OutputStyle::of(&Term::stdout(), output.no_color),
+            verbose: config.verbose,
+            // With `--ci`, the plan that a question is about goes to the standard output.
+            has_person: io::stdin().is_terminal()
+                && io::stderr().is_terminal()
+                && (!config.ci || io::stdout().is_terminal()),
+            logs_to_output: config.ci && !quiet,
+            progress: OutputStyle::of(&Term::stderr(), config.no_color),
+            results: OutputStyle::of(&Term::stdout(), config.no_color),
         }
     }
 
@@ -200,6 +203,10 @@ impl Terminal {
         self.log(&self.progress.render(&self.progress.fit(&format!("{}{sentence}", self.prefix))));
     }
 
+    pub fn warn(&self, sentence: &str) {
+        self.announce(&format!("{}: {sentence}", self.paint(Color::Yellow, "warning")));
+    }
+
     /// Prints a sentence if `--verbose` asks for it.
     pub fn detail(&self, sentence: &str) {
         if self.verbose {
@@ -244,8 +251,8 @@ impl Terminal {
     }
 
     /// Whether there is a person who sees a question and can answer it.
-    pub fn can_ask(&self) -> bool {
-        !self.ci && io::stdin().is_terminal() && io::stderr().is_terminal()
+    pub const fn can_ask(&self) -> bool {
+        self.has_person
     }
 
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
@@ -324,7 +331,7 @@ impl Terminal {
     /// # Errors
     /// Fails with `NotConfirmed` if there is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
-        if self.ci || !io::stdin().is_terminal() {
+        if !io::stdin().is_terminal() {
             let error = Error::of(Code::NotConfirmed, "there is no terminal to prompt on");
             return Err(error.hint("add `--yes`"));
         }

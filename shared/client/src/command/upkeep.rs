@@ -15,16 +15,16 @@ use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::adopt::{self, Confirmation, run_after_plan};
-use crate::app::AppOptions;
-use crate::select::Deployed;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::region_runs::NamedStacks;
 use crate::terminal::{Terminal, table};
-use crate::{Output, print, saved_plans, show};
+use crate::{print, saved_plans, show};
 
 #[derive(Args)]
 pub struct Scrub {
     /// Examines only these stacks
-    #[arg(value_parser = crate::select::stack_argument)]
-    stacks: Vec<String>,
+    pub stacks: Vec<String>,
     /// Changes nothing
     #[arg(long)]
     dry_run: bool,
@@ -34,22 +34,23 @@ pub struct Scrub {
 }
 
 impl Scrub {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let NamedStacks { stacks, region } = Deployed { client: &client, config, terminal }.names().await?;
         let input = json!(StartScrub {
-            stacks: self.stacks.clone(),
-            region: None,
+            stacks,
+            region,
             dry_run: self.dry_run,
             fail: self.fail,
             started_by: show::person(&client.caller).to_owned(),
         });
-        if output.print {
-            print::start(output, terminal, &client, Machine::Scrub, &input);
+        if config.print {
+            print::start(config, terminal, &client, Machine::Scrub, &input);
             return Ok(());
         }
         terminal.status("searching what is stored for all stacks");
-        let response = search(&client, Machine::Scrub, &input, output, terminal).await?;
-        report(&client, &response, output, terminal).await
+        let response = search(&client, Machine::Scrub, &input, config, terminal).await?;
+        report(&client, &response, config, terminal).await
     }
 }
 
@@ -58,7 +59,7 @@ async fn search(
     client: &Client,
     machine: Machine,
     input: &Value,
-    output: &Output,
+    config: &Config,
     terminal: &Terminal,
 ) -> Result<Value> {
     let execution = client.start(machine, input).await?;
@@ -67,7 +68,7 @@ async fn search(
     if let Err(error) = &response
         && let Some(found) = error.details.get("answer")
     {
-        report(client, found, output, terminal).await?;
+        report(client, found, config, terminal).await?;
     }
     response
 }
@@ -81,9 +82,9 @@ async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Resul
 }
 
 /// Prints the report of a search.
-async fn report(client: &Client, response: &Value, output: &Output, terminal: &Terminal) -> Result<()> {
+async fn report(client: &Client, response: &Value, config: &Config, terminal: &Terminal) -> Result<()> {
     let text = match view::<OutputView>(response).text {
-        Some(key) if !output.json => client.document(&key).await?,
+        Some(key) if !config.json => client.document(&key).await?,
         _ => None,
     };
     terminal.print(
@@ -96,12 +97,7 @@ async fn report(client: &Client, response: &Value, output: &Output, terminal: &T
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Drift {
     /// Compares only these stacks: names, or construct paths and patterns, which are looked up in the app
-    stacks: Vec<String>,
-    #[command(flatten)]
-    app: AppOptions,
-    /// The region of the stacks
-    #[arg(long)]
-    region: Option<String>,
+    pub stacks: Vec<String>,
     /// Reverts the drift, and deploys nothing else
     #[arg(long, conflicts_with_all = ["accept", "fail"])]
     revert: bool,
@@ -117,11 +113,9 @@ pub struct Drift {
 }
 
 impl Drift {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let named =
-            Deployed { names: &self.stacks, region: self.region.as_deref(), all: false, options: &self.app };
-        let (stacks, region) = named.find(&client, output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let NamedStacks { stacks, region } = Deployed { client: &client, config, terminal }.find().await?;
         let input = json!(StartDrift {
             stacks: stacks.clone(),
             region: region.clone(),
@@ -129,13 +123,13 @@ impl Drift {
             fail: self.fail,
             started_by: show::person(&client.caller).to_owned(),
         });
-        if output.print {
-            print::start(output, terminal, &client, Machine::Drift, &input);
+        if config.print {
+            print::start(config, terminal, &client, Machine::Drift, &input);
             return Ok(());
         }
         terminal.status("comparing AWS with what was deployed");
         let (response, twins) = futures::join!(
-            search(&client, Machine::Drift, &input, output, terminal),
+            search(&client, Machine::Drift, &input, config, terminal),
             twins(&client, &stacks, region.as_deref())
         );
         // The check itself needs no permissions for CloudFormation.
@@ -145,11 +139,11 @@ impl Drift {
         let response = response?;
 
         // The result of a revert is that of its deploy.
-        let is_quiet = self.revert && output.json;
+        let is_quiet = self.revert && config.json;
         if !is_quiet {
-            report(&client, &response, output, terminal).await?;
+            report(&client, &response, config, terminal).await?;
         }
-        if self.revert { self.revert(&client, &response, output, terminal).await } else { Ok(()) }
+        if self.revert { self.revert(&client, &response, config, terminal).await } else { Ok(()) }
     }
 
     /// Puts the changes on record, and deploys the stacks again, as they were deployed last.
@@ -157,7 +151,7 @@ impl Drift {
         &self,
         client: &Client,
         response: &Value,
-        output: &Output,
+        config: &Config,
         terminal: &Terminal,
     ) -> Result<()> {
         let document = client.document(&view::<OutputView>(response).report.unwrap_or_default()).await?;
@@ -184,14 +178,14 @@ impl Drift {
                 started_by: show::person(&client.caller).to_owned(),
             };
             terminal.status("recording the changes in the state");
-            search(client, Machine::Drift, &json!(accept), output, terminal).await?;
+            search(client, Machine::Drift, &json!(accept), config, terminal).await?;
             let StartDrift { stacks, region, started_by, .. } = accept;
             let redeploy =
                 StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() }.into();
-            let reverted = match adopt::run(client, &redeploy, output, terminal).await {
+            let reverted = match adopt::run(client, &redeploy, config, terminal).await {
                 Err(error) if saved_plans::is_demanded_by(&error) => {
                     let confirmation = Confirmation { question: "Deploy this plan?", is_agreed: self.yes };
-                    Box::pin(run_after_plan(client, &redeploy, confirmation, output, terminal)).await
+                    Box::pin(run_after_plan(client, &redeploy, confirmation, config, terminal)).await
                 }
                 ended => ended,
             };
@@ -205,9 +199,6 @@ impl Drift {
 
 #[derive(Args)]
 pub struct CollectGarbage {
-    /// The region whose asset storage is cleaned; defaults to the region of the installation
-    #[arg(long)]
-    region: Option<String>,
     /// Deletes only assets older than this, such as `30d` or `12h`
     #[arg(long, value_name = "AGE", default_value = "30d")]
     older_than: String,
@@ -217,12 +208,12 @@ pub struct CollectGarbage {
 }
 
 impl CollectGarbage {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let client = connect(output, terminal).await?;
-        let region = self.region.as_deref().unwrap_or(client.region.as_str());
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let region = config.region.as_deref().unwrap_or(client.region.as_str());
         let payload = json!({ "region": region, "olderThan": self.older_than, "dryRun": self.dry_run });
-        if output.print {
-            print::invoke(output, terminal, "cdkd-collect-garbage", &payload);
+        if config.print {
+            print::invoke(config, terminal, "cdkd-collect-garbage", &payload);
             return Ok(());
         }
         // An invocation that runs out of time is continued by the next one.
@@ -234,7 +225,7 @@ impl CollectGarbage {
             }
         };
         terminal.clear();
-        if output.json {
+        if config.json {
             terminal.print(&format!("{response:#}"));
             return Ok(());
         }

@@ -6,12 +6,12 @@ use cdkd_client::{Client, Error, FunctionLogs, Result};
 use cdkd_core::Code;
 use cdkd_core::render::result::ResultView;
 
-use crate::Output;
+use crate::config::Config;
 use crate::deploy::Deploy;
 use crate::file_changes::FileChanges;
 use crate::follow::now;
 use crate::interrupt::Interrupts;
-use crate::standby::Standby;
+use crate::synthesis::{Runner, Standby};
 use crate::terminal::{Color, Terminal};
 use crate::watched_files::WatchedFiles;
 
@@ -19,21 +19,21 @@ use crate::watched_files::WatchedFiles;
 const LOGS: Duration = Duration::from_secs(2);
 
 /// Runs until Ctrl-C or an error ends it. One deploy runs at a time, and the next one has everything that was saved meanwhile.
-pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Result<()> {
-    let app = deploy.planning.selection.of.app()?;
-    if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || output.print {
+pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Result<()> {
+    let app = config.app()?;
+    if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || config.print {
         let message = "`watch` needs an app with a `cdk.json`, and cannot be used with `--plan`, `--dry-run` or `--print`";
         return Err(Error::of(Code::InvalidInput, message));
     }
-    let outputs_file = deploy.outputs_file(&app.settings)?;
-    let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(outputs_file.as_deref()).collect();
+    let written: Vec<_> =
+        [app.assembly.as_path()].into_iter().chain(deploy.outputs_file.as_deref()).collect();
     let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
     let mut logs = Logs { functions: FunctionLogs::since(now().as_millis()), client: None, failure: None };
     let standby = Standby::default();
     let mut earlier = None;
     loop {
         let mut to_follow = None;
-        match Box::pin(deploy.once(&standby, earlier.as_ref(), output, terminal)).await {
+        match Box::pin(deploy.once(&standby, earlier.as_ref(), config, terminal)).await {
             Ok(Some((client, result))) => {
                 earlier = Some(client.clone());
                 to_follow = (!deploy.no_logs).then_some((client, result));
@@ -48,8 +48,8 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
         terminal.announce(&format!("watching {} files; Ctrl-C ends it", changes.count()));
         let interrupts = Interrupts::catch();
         // The settings are read again, because the user may have changed the command of the app.
-        if let Ok(app) = deploy.planning.selection.of.app() {
-            standby.prepare(&app, output);
+        if let Ok(app) = config.app() {
+            standby.prepare(&Runner { app: &app, config, client: &|| earlier.clone() });
         }
         let waiting = async {
             // The functions are looked up while the next synthesis is being prepared.

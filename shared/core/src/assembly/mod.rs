@@ -14,6 +14,7 @@ pub mod choice;
 pub mod constructs;
 pub mod description;
 mod fields;
+pub mod findings;
 pub mod forget;
 pub mod glob;
 mod include;

@@ -12,21 +12,13 @@ pub(super) const REPORT: &str = "validation-report.json";
 /// Refuses the selected stacks if a plugin has failed with a violation in one of them. Other violations become warnings.
 pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
     let report = parse_json(report, Code::InvalidAssembly, &format!("the report `{REPORT}`"))?;
-    let is_selected = |path: &str| {
-        let mut inside = selection.stacks.iter().filter_map(|stack| path.strip_prefix(&stack.display_name));
-        path.is_empty() || inside.any(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
+    let is_selected = |path: &str| selection.stacks.iter().any(|stack| is_within(path, &stack.display_name));
     let mut failures = Vec::new();
     let mut minor_failures = Vec::new();
     let mut warnings = Vec::new();
     for plugin in items(&report["pluginReports"]) {
         for violation in items(&plugin["violations"]) {
-            let constructs = items(&violation["violatingConstructs"]);
-            let paths = constructs
-                .iter()
-                .map(|construct| text(&construct["constructPath"]))
-                .chain(constructs.is_empty().then_some(""));
-            for path in paths.filter(|path| is_selected(path)) {
+            for path in violating_paths(violation).filter(|path| is_selected(path)) {
                 let rule = text(&violation["ruleName"]);
                 let description = text(&violation["description"]);
                 let place = if path.is_empty() { "the app" } else { path };
@@ -54,11 +46,25 @@ pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
         .detail("violations", failures.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>()))
 }
 
-fn items(value: &Value) -> &[Value] {
+/// Returns the paths of the constructs of a violation. An empty path stands for the whole app.
+pub(super) fn violating_paths(violation: &Value) -> impl Iterator<Item = &str> {
+    let constructs = items(&violation["violatingConstructs"]);
+    constructs
+        .iter()
+        .map(|construct| text(&construct["constructPath"]))
+        .chain(constructs.is_empty().then_some(""))
+}
+
+/// Whether a violation at a construct path concerns a stack.
+pub(super) fn is_within(path: &str, stack: &str) -> bool {
+    path.is_empty() || path.strip_prefix(stack).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 

@@ -48,8 +48,10 @@ fn checks_of_javascript() -> Result<[Check; 2], String> {
         Check { name: name.to_owned(), command }
     };
     let lints = tool("lints of JavaScript", "oxlint", &["--deny-warnings", "--ignore-pattern=**/cdk.out*"]);
-    let scripts =
-        ["shared/client/src/command/local/cfn_response.js", "shared/client/src/command/standby/preload.cjs"];
+    let scripts = [
+        "shared/client/src/command/local/cfn_response.js",
+        "shared/client/src/command/synthesis/standby/preload.cjs",
+    ];
     let mut types = tool("types of JavaScript", "tsc", &scripts);
     types.command.args([
         "--allowJs",

@@ -18,8 +18,7 @@ use cdkd_core::local::{FUNCTION, Function, TASK, Task, Variable};
 use clap::{Args, Subcommand};
 
 use self::target::Target;
-use crate::Output;
-use crate::app::AppOptions;
+use crate::config::Config;
 use crate::terminal::Terminal;
 
 #[derive(Args)]
@@ -29,11 +28,6 @@ pub struct Local {
     /// Takes the deployed values, and reads secrets. Without this, nothing is asked of AWS
     #[arg(long, global = true)]
     from_state: bool,
-    /// The region of the stack, if the app names none and it is deployed in more than one
-    #[arg(long, global = true)]
-    region: Option<String>,
-    #[command(flatten)]
-    options: AppOptions,
 }
 
 #[derive(Subcommand)]
@@ -65,8 +59,8 @@ enum Action {
 }
 
 impl Local {
-    pub async fn run(&self, output: &Output, terminal: &Terminal) -> Result<ExitCode> {
-        if output.print {
+    pub async fn run(&self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
+        if config.print {
             return Err(Error::of(
                 Code::InvalidInput,
                 "`local` has no equivalent commands of the AWS CLI to print",
@@ -74,7 +68,7 @@ impl Local {
         }
         // The standard output belongs to the code that runs.
         let terminal = &terminal.keeping_results_apart();
-        let find = |name, types| Box::pin(Target::find(self, name, types, output, terminal));
+        let find = |name, types| Box::pin(Target::find(self, name, types, config, terminal));
         match &self.action {
             Action::Exec { target, container, command } => {
                 let target = find(target, &[FUNCTION, TASK][..]).await?;

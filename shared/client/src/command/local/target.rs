@@ -13,9 +13,11 @@ use cdkd_core::value::Piece;
 use serde_json::{Map, Value};
 
 use super::Local;
-use crate::Output;
 use crate::account::connect_in;
 use crate::app::App;
+use crate::config::Config;
+use crate::synthesis::Runner;
+use crate::synthesis::cli::CliCommand;
 use crate::terminal::Terminal;
 
 /// The variables of the shell that choose a profile. The SDK for JavaScript prefers that to the keys in the environment.
@@ -80,10 +82,10 @@ impl<'t> Target<'t> {
         local: &Local,
         name: &str,
         types: &[&str],
-        output: &Output,
+        config: &Config,
         terminal: &'t Terminal,
     ) -> Result<Self> {
-        let app = App::find(&[], &local.options)?;
+        let app = config.app()?;
         if app.assembly.is_file() {
             return Err(Error::of(
                 Code::InvalidInput,
@@ -93,15 +95,15 @@ impl<'t> Target<'t> {
         if let Some(source) = &app.source {
             terminal.note(&format!("synthesizing {}", source.display()));
             let arguments = Vec::from_iter((!local.from_state).then(|| "--no-lookups".to_owned()));
-            app.synthesize(&arguments, local.region.as_deref(), output)?;
+            Runner { app: &app, config, client: &|| None }.run(&CliCommand::Synth(arguments))?;
         }
         let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;
-        let region = resource.template().region.clone().or_else(|| local.region.clone());
+        let region = resource.template().region.clone().or_else(|| config.region.clone());
         let known = Known { region, ..Known::default() };
         let mut target =
-            Self { app, resource, known, deployed: None, terminal, profile: output.profile.clone() };
+            Self { app, resource, known, deployed: None, terminal, profile: config.profile.clone() };
         if local.from_state {
-            let client = connect_in(target.known.region.as_deref(), output, terminal).await?;
+            let client = connect_in(target.known.region.as_deref(), config, terminal).await?;
             target.read_state(client).await?;
         }
         if target.values().is_switched_off() {

@@ -26,8 +26,8 @@ use self::literals::Literals;
 use self::report::{Report, Row};
 use self::run::ScenarioRun;
 use self::scenarios::{SCENARIOS, SLOW, Scenario};
-use crate::Output;
 use crate::account::connect;
+use crate::config::Config;
 use crate::settings::write;
 use crate::terminal::Terminal;
 
@@ -65,9 +65,9 @@ fn prefix(text: &str) -> std::result::Result<String, String> {
 }
 
 impl Verify {
-    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<ExitCode> {
-        let scenarios = self.scenarios(output)?;
-        let client = connect(output, terminal).await?;
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
+        let scenarios = self.scenarios(config)?;
+        let client = connect(config, terminal).await?;
         // Nothing is announced that could not begin.
         let Some(installation) = client.installation().await? else {
             let message =
@@ -109,7 +109,7 @@ impl Verify {
         }
         report.was_interrupted = interrupted.load(Ordering::Relaxed);
         write(&self.report, &report.markdown())?;
-        terminal.print(&if output.json { report.json() } else { report.summary(&self.report) });
+        terminal.print(&if config.json { report.json() } else { report.summary(&self.report) });
         Ok(if report.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
@@ -117,8 +117,8 @@ impl Verify {
         if self.only.is_empty() { name != SLOW } else { self.only.iter().any(|only| only == name) }
     }
 
-    fn scenarios(&self, output: &Output) -> Result<Vec<&'static Scenario>> {
-        if output.print {
+    fn scenarios(&self, config: &Config) -> Result<Vec<&'static Scenario>> {
+        if config.print {
             return Err(Error::of(Code::InvalidInput, "`verify` has no equivalent commands to print"));
         }
         let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).chain([literals::NAME]).collect();

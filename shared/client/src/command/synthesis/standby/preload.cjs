@@ -1,5 +1,5 @@
 // Runs in the process of a CDK app, before the first module of the user. It loads the libraries, and then waits until `cdkdctl` lets it
-// go on, after a save or the type check. The process synthesizes once, so nothing of one synthesis reaches the next.
+// go on after a save. The process synthesizes once, so nothing of one synthesis reaches the next.
 //
 // The two sides talk through files beside this one:
 //
@@ -16,7 +16,7 @@ const { createRequire } = require("node:module");
 const path = require("node:path");
 const { isMainThread } = require("node:worker_threads");
 
-/** @typedef {{ parent: number, entry: string, modules: string[] }} Settings */
+/** @typedef {{ parent: number, entry: string, modules: string[], hasCli: boolean }} Settings */
 
 /** @type {(name: string) => string} */
 const beside = (name) => path.join(__dirname, name);
@@ -178,8 +178,8 @@ function lockAgain(owner) {
 /** @param {Settings} settings */
 function standBy(settings) {
   // The CLI has locked the output folder, which would keep `cdk diff` in another terminal out for hours.
-  const lockOwner = fs.readFileSync(lockFile, "utf8");
-  fs.rmSync(lockFile);
+  const lockOwner = settings.hasCli ? fs.readFileSync(lockFile, "utf8") : undefined;
+  if (lockOwner) fs.rmSync(lockFile);
   // With these options, `ts-node` has looked at files of the user already.
   const hasReadTheApp = tsNode && (tsNode.options.files || tsNode.options.require.length > 1);
   // The CLI lacks the account if it would have had to ask for a second factor.
@@ -195,7 +195,7 @@ function standBy(settings) {
   waitUntil(settings, mayGoOn);
 
   const hasNewFiles = [...inputs.files].some(([file, stamp]) => stampOf(file) !== stamp);
-  if (hasNewFiles || !lockAgain(lockOwner)) giveUp(settings);
+  if (hasNewFiles || (lockOwner && !lockAgain(lockOwner))) giveUp(settings);
   process.on("exit", () => {
     // The app may set a variable before its first import of CDK, which has read that variable too early here.
     if ([...inputs.variables].some(([name, value]) => process.env[name] !== value)) giveUp(settings);

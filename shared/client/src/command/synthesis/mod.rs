@@ -3,22 +3,34 @@
 //! CDK has to be told what to bundle before it runs the app, but only the assembly says what the names stand for and which stacks
 //! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
 
+mod app_command;
+pub mod cli;
+mod environment;
+mod inputs;
+pub mod recorder;
+mod recording;
+mod runner;
+mod standby;
+mod type_check;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::choice::{chosen, with_dependencies, wrongly_skipped};
-use cdkd_core::assembly::select::find_stacks;
+use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::tree::Assembly;
 use cdkd_core::assembly::{AssemblyReader, Request};
 
-use crate::Output;
-use crate::app::App;
-use crate::assembly_lock::ReadLock;
+use self::cli::{CliCommand, IGNORE_ERRORS};
+pub use self::runner::Runner;
+pub use self::standby::Standby;
+use crate::assembly_lock::AssemblyLock;
+use crate::patterns::{self, Wildcards};
 use crate::relay::Relayed;
-use crate::standby::{Standby, SynthesisArguments};
 use crate::terminal::Terminal;
 
 /// After so many runs for some of its stacks, an app is bundled as a whole.
@@ -28,17 +40,14 @@ const MOST_RUNS: usize = 4;
 type Paths = BTreeSet<String>;
 
 pub struct Synthesis<'a> {
-    pub app: &'a App,
+    pub runner: Runner<'a>,
     /// Whether the stacks outside of stages are meant, instead of those that `app` names.
     pub all: bool,
     pub exclusively: bool,
-    /// The region of the stacks that name none.
-    pub region: Option<&'a str>,
     pub standby: &'a Standby,
-    pub output: &'a Output,
     pub terminal: &'a Terminal,
     /// The lock on the assembly, which the command has whenever CDK is not running for it.
-    pub lock: Cell<Option<ReadLock>>,
+    pub lock: Cell<Option<AssemblyLock>>,
 }
 
 /// The stacks that CDK has bundled.
@@ -51,7 +60,7 @@ pub enum Bundled {
 impl Synthesis<'_> {
     /// Runs the app if necessary. This needs no credentials.
     pub fn begin(&self) -> Result<Bundled> {
-        let app = self.app;
+        let app = self.runner.app;
         let Some(source) = &app.source else { return self.lock_assembly().map(|()| Bundled::All) };
         self.terminal.note(&format!("synthesizing {}", source.display()));
         if app.stacks.is_empty() && !self.all {
@@ -59,7 +68,7 @@ impl Synthesis<'_> {
         }
         // The last assembly is a good guess. Without one, a name is most likely a construct path.
         let guess = self.declared().unwrap_or_else(|_| {
-            let has_patterns = app.stacks.iter().any(|name| name.contains(['*', '?']));
+            let has_patterns = app.stacks.iter().any(|name| patterns::is_pattern(name));
             if has_patterns { BTreeSet::new() } else { app.stacks.iter().cloned().collect() }
         });
         if guess.is_empty() {
@@ -76,9 +85,12 @@ impl Synthesis<'_> {
     /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset
     /// manifests, unless the assembly is a zip or cannot be read, which the run reports.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
-        let file = |path: &str| self.app.file(path);
+        let file = |path: &str| self.runner.app.file(path);
+        // Only the run knows which exports exist, so it gets the assets of each stack that may have to join.
+        let widest = &Request { exporters: Exporters::All, ..request.clone() };
+
         if let Bundled::Only(paths) = bundled {
-            self.bundle_the_rest(paths, request)?;
+            self.bundle_the_rest(paths, widest)?;
             if let Err(error) = AssemblyReader::read(request.clone(), file)
                 && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
             {
@@ -86,17 +98,17 @@ impl Synthesis<'_> {
                 return Err(failed.hint(error.hint_text().unwrap_or_default()));
             }
         }
-        let assembly = self.app.assembly.is_dir().then(|| self.app.all_stacks().ok()).flatten();
+        let assembly = self.runner.app.assembly.is_dir().then(|| self.runner.app.all_stacks().ok()).flatten();
         Ok(assembly.map(|assembly| {
-            let stacks = chosen(&assembly, request, &file).into_iter().filter_map(|n| assembly.stacks.get(n));
+            let stacks = chosen(&assembly, widest, &file).into_iter().filter_map(|n| assembly.stacks.get(n));
             stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()
         }))
     }
 
     fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
-        let file = |path: &str| self.app.file(path);
+        let file = |path: &str| self.runner.app.file(path);
         for _ in 0..MOST_RUNS {
-            let assembly = self.app.all_stacks()?;
+            let assembly = self.runner.app.all_stacks()?;
             let chosen = chosen(&assembly, request, &file);
             let skipped = wrongly_skipped(&assembly, &chosen, &file);
             let needed = paths(&assembly, chosen.union(&skipped));
@@ -123,49 +135,48 @@ impl Synthesis<'_> {
     }
 
     fn synthesize(&self, flags: &[String]) -> Result<()> {
-        let arguments = SynthesisArguments { flags: flags.to_vec(), region: self.region.map(str::to_owned) };
+        let command = CliCommand::Synth(flags.to_vec());
 
         self.lock.set(None);
-        match self.standby.synthesize(self.app, arguments, self.output) {
-            Some(outcome) => outcome?,
-            None => self.app.synthesize(flags, self.region, self.output)?,
-        }
+        self.standby.synthesize(&self.runner, &command).unwrap_or_else(|| self.runner.run(&command))?;
         self.lock_assembly()
     }
 
     fn list(&self, relayed: Relayed) -> Result<()> {
         self.lock.set(None);
-        self.app.list_with(self.region, self.output, relayed)?;
+        self.runner.run(&CliCommand::List(relayed))?;
         self.lock_assembly()
     }
 
     fn lock_assembly(&self) -> Result<()> {
-        self.lock.set(Some(ReadLock::acquire(&self.app.assembly)?));
+        self.lock.set(Some(AssemblyLock::for_reading(&self.runner.app.assembly)?));
         Ok(())
     }
 
     /// Says how long the synthesis has taken, if there was one.
     pub fn report(&self, time: Duration) {
-        if self.app.source.is_some() {
-            self.terminal.note(&describe(time, &self.app.command().unwrap_or_default()));
+        if self.runner.app.source.is_some() {
+            self.terminal.note(&describe(time, &self.runner.app.command().unwrap_or_default()));
         }
     }
 
     /// Returns the stacks that are meant according to the manifests which are in the folder of the assembly now.
     fn declared(&self) -> Result<Paths> {
-        let assembly = self.app.all_stacks()?;
-        let top_level =
-            assembly.stacks.iter().enumerate().filter(|(_, stack)| self.all && stack.folder.is_empty());
-        let named = self.app.stacks.iter().flat_map(|name| find_stacks(&assembly, name));
-        let named = named.chain(top_level.map(|(index, _)| index)).collect();
+        let assembly = self.runner.app.all_stacks()?;
+        let named = if self.all {
+            patterns::top_level(&assembly)
+        } else {
+            patterns::matches(&assembly, &self.runner.app.stacks, Wildcards::AlsoNames)?.stacks
+        };
         let meant = if self.exclusively { named } else { with_dependencies(&assembly, named) };
         Ok(paths(&assembly, &meant))
     }
 }
 
-/// Without this flag, `cdk synth` also fails for errors in the stages of a pipeline. `--no-validation` would prevent that as well,
-/// but it turns off checks of the chosen stacks, too.
-const IGNORE_ERRORS: &str = "--ignore-errors";
+/// Finds a package or a program in the `node_modules` of a folder or of one above it.
+fn installed(folder: &Path, name: &str) -> Option<PathBuf> {
+    folder.ancestors().map(|folder| folder.join("node_modules").join(name)).find(|path| path.exists())
+}
 
 fn describe(time: Duration, command: &str) -> String {
     /// Below this, a faster runner would save too little to be worth a hint.

@@ -3,39 +3,29 @@
 //! That tool takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
 //! `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::iter::Peekable;
 
 use clap::{Arg, Command};
 
-use crate::cdk_flags::{self, Use};
+use super::cdk_flags::{self, Use, has};
+use super::cdk_options::{self, CdkOption};
+use super::origin::{Origin, Setting};
 
-/// A command line, split by who gets its arguments.
-#[derive(Debug, Default)]
-pub struct Translated {
+/// These commands change nothing, so no flag of another command can be meant to restrain them.
+const READING_COMMANDS: &str = "plan list synth";
+
+/// A command line, split by who gets its arguments. Variables and keys of `cdk.json` are [added](Self::add) to it as flags.
+pub struct CommandLine<'c> {
+    root: &'c Command,
+    command: &'c Command,
     pub own: Vec<OsString>,
     pub for_cdk: Vec<String>,
-}
-
-/// Translates a command line, which begins with the name of the program. Fails with a sentence that says what to use instead of a
-/// flag. What neither tool knows stays as it is.
-pub fn translate(root: &Command, line: impl IntoIterator<Item = OsString>) -> Result<Translated, String> {
-    let mut words: Vec<OsString> = line.into_iter().collect();
-    let found = find_command(root, &words);
-    if let Some((name, instead)) =
-        found.and_then(|(_, name)| Some((name, cdk_flags::instead_of_command(name)?)))
-    {
-        return Err(format!("`{name}` is a command of CDK that cdkdctl does not have: {instead}"));
-    }
-    let Some((position, command)) =
-        found.and_then(|(position, name)| Some((position, root.find_subcommand(name)?)))
-    else {
-        // `--no-notices --version` has no command.
-        return Translator { root, command: root, translated: Translated::default() }.run(words);
-    };
-    let name = words.remove(position);
-    words.insert(1, name);
-    Translator { root, command, translated: Translated::default() }.run(words)
+    /// Where each flag comes from, by its [name](Self::name_of).
+    pub origins: BTreeMap<String, Origin>,
+    /// What the user has to be told about flags without an effect.
+    pub notes: Vec<String>,
 }
 
 /// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of one.
@@ -46,7 +36,7 @@ fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w
             let commands = [root].into_iter().chain(root.find_subcommand("deploy"));
             match own_flag(commands, &name) {
                 Some(own) => own.get_action().takes_values(),
-                None => cdk_flags::takes_value(&name),
+                None => cdk_options::find(&name, "deploy").is_some_and(CdkOption::takes_value),
             }
         })
     };
@@ -61,7 +51,7 @@ fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w
     None
 }
 
-fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
+pub fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
     commands.into_iter().flat_map(Command::get_arguments).find(|flag| {
         let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
         let shorts = flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
@@ -110,27 +100,87 @@ impl Flag {
 
 type Words = Peekable<std::vec::IntoIter<OsString>>;
 
-struct Translator<'c> {
-    root: &'c Command,
-    command: &'c Command,
-    translated: Translated,
-}
+impl<'c> CommandLine<'c> {
+    /// Translates a command line, which begins with the name of the program. Fails with a sentence that says what to use instead of
+    /// a flag. What neither tool knows stays as it is.
+    pub fn translate(root: &'c Command, line: impl IntoIterator<Item = OsString>) -> Result<Self, String> {
+        let mut words: Vec<OsString> = line.into_iter().collect();
 
-impl<'c> Translator<'c> {
-    fn run(mut self, words: Vec<OsString>) -> Result<Translated, String> {
+        // `--no-notices --version` has no command.
+        let mut command = root;
+        if let Some((position, name)) = find_command(root, &words) {
+            if let Some(instead) = cdk_flags::instead_of_command(name) {
+                return Err(format!("`{name}` is a command of CDK that cdkdctl does not have: {instead}"));
+            }
+            if let Some(found) = root.find_subcommand(name) {
+                command = found;
+                let name = words.remove(position);
+                words.insert(1, name);
+            }
+        }
+
+        let mut line = Self {
+            root,
+            command,
+            own: Vec::new(),
+            for_cdk: Vec::new(),
+            origins: BTreeMap::new(),
+            notes: Vec::new(),
+        };
+        line.take(words, &Origin::Flag)?;
+        Ok(line)
+    }
+
+    pub fn command(&self) -> &'c str {
+        self.command.get_name()
+    }
+
+    /// Adds a setting as a flag, unless that flag has been given already.
+    pub fn add(&mut self, Setting { flag, values, origin }: Setting) -> Result<(), String> {
+        if self.has(flag) {
+            return Ok(());
+        }
+
+        // What follows two dashes is no flag.
+        let end = self.own.iter().position(|word| word == "--").unwrap_or(self.own.len());
+        let rest = self.own.split_off(end);
+        let words = values.iter().map(|value| format!("{flag}={value}").into()).collect();
+        self.take(words, &origin).map_err(|refusal| format!("{origin} is set, but {refusal}"))?;
+        self.own.extend(rest);
+        Ok(())
+    }
+
+    pub fn has(&self, flag: &str) -> bool {
+        self.origins.contains_key(&self.name_of(flag))
+    }
+
+    /// Whether the command has a flag, or its negation.
+    pub fn is_own(&self, flag: &str) -> bool {
+        self.own(flag).or_else(|| self.own(&flag.replace("--", "--no-"))).is_some()
+    }
+
+    /// Returns the name that all spellings of a flag share, such as `rollback` for `-R`.
+    fn name_of(&self, flag: &str) -> String {
+        let of_cdk = || cdk_options::find(flag, self.command()).map(CdkOption::name);
+        let long = self.own(flag).and_then(Arg::get_long).or_else(of_cdk).unwrap_or(flag);
+        long.trim_start_matches('-').trim_start_matches("no-").to_owned()
+    }
+
+    fn take(&mut self, words: Vec<OsString>, origin: &Origin) -> Result<(), String> {
         let mut words = words.into_iter().peekable();
         while let Some(word) = words.next() {
             if word == "--" {
-                self.translated.own.extend([word].into_iter().chain(words.by_ref()));
+                self.own.extend([word].into_iter().chain(words.by_ref()));
             } else if let Some(flag) = word.to_str().and_then(Flag::parse) {
+                self.origins.insert(self.name_of(&flag.name), origin.clone());
                 let is_known = self.take_own(&flag, &mut words)
                     || self.take_of_cdk(&flag, &word.to_string_lossy(), &mut words)?;
-                self.translated.own.extend((!is_known).then_some(word));
+                self.own.extend((!is_known).then_some(word));
             } else {
-                self.translated.own.push(word);
+                self.own.push(word);
             }
         }
-        Ok(self.translated)
+        Ok(())
     }
 
     fn own(&self, name: &str) -> Option<&'c Arg> {
@@ -144,17 +194,15 @@ impl<'c> Translator<'c> {
         if on.is_some_and(|on| on.get_action().takes_values()) {
             if !flag.is_negated {
                 let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
-                self.translated.own.push(format!("{}{value}", flag.name).into());
+                self.own.push(format!("{}{value}", flag.name).into());
             }
             return !flag.is_negated;
         }
         let Some(is_on) = on.or(off).and_then(|_| flag.is_on(rest)) else { return false };
         let [on, off] = [on, off].map(|own| Some(OsString::from(format!("--{}", own?.get_long()?))));
         // The last spelling counts.
-        self.translated
-            .own
-            .retain(|word| ![&on, &off].into_iter().flatten().any(|spelling| spelling == word));
-        self.translated.own.extend(if is_on { on } else { off });
+        self.own.retain(|word| ![&on, &off].into_iter().flatten().any(|spelling| spelling == word));
+        self.own.extend(if is_on { on } else { off });
         true
     }
 
@@ -165,8 +213,27 @@ impl<'c> Translator<'c> {
             let json = Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() };
             return Ok(self.take_own(&json, rest));
         }
-        let Some(usage) = cdk_flags::use_of(name, self.command.get_name()) else { return Ok(false) };
-        let (value, spelling) = if cdk_flags::takes_value(name) && !flag.is_negated {
+
+        let command = self.command();
+        let Some(option) = cdk_options::find(name, command).filter(|_| !self.is_own(name)) else {
+            return Ok(false);
+        };
+        let is_of_other_command =
+            cdk_options::has_command(command) && !cdk_options::of_command(command).any(|own| own == option);
+        let mut usage = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
+        if is_of_other_command && has(READING_COMMANDS, command) {
+            usage.take_if(|usage| matches!(usage, Use::Refused { .. }));
+        }
+        let usage = match usage {
+            Some(usage) => usage,
+            None if is_of_other_command => {
+                self.notes.push(format!("`{}` has no effect on this command, as in CDK", option.name()));
+                Use::Ignored
+            }
+            None => return Ok(false),
+        };
+
+        let (value, spelling) = if option.takes_value() && !flag.is_negated {
             let next =
                 || rest.next_if(|argument| !argument.to_string_lossy().starts_with('-'))?.into_string().ok();
             let value = flag.value.clone().or_else(next).ok_or_else(|| format!("`{name}` needs a value"))?;
@@ -177,7 +244,7 @@ impl<'c> Translator<'c> {
         };
         match usage {
             Use::Ignored => {}
-            Use::PassedOn => self.translated.for_cdk.push(spelling),
+            Use::PassedOn => self.for_cdk.push(spelling),
             Use::Refused { unless, .. }
                 if unless.split(' ').any(|spelling| spelling == value && !spelling.is_empty()) => {}
             Use::Refused { unless, instead } => {
@@ -196,10 +263,8 @@ impl<'c> Translator<'c> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
-    use crate::{Arguments, parse};
+    use crate::config::{definition, parse};
 
     fn words(line: &str) -> Vec<OsString> {
         ["cdkdctl"].into_iter().chain(line.split(' ')).map(OsString::from).collect()
@@ -239,6 +304,8 @@ mod tests {
                 "",
             ),
             ("synth Web -e --no-validation -j -y", "synth Web --json", "-e=true --validation=false"),
+            ("diff --require-approval never -O o.json --no-execute Web", "diff Web", ""),
+            ("publish-assets --force", "publish-assets", ""),
             ("import -m mapping.json --no-notices", "import -m mapping.json", "--notices=false"),
             (
                 "destroy Web --force true --no-notices -- --notices",
@@ -247,7 +314,8 @@ mod tests {
             ),
         ];
         for (line, own, for_cdk) in table {
-            let translated = translate(&Arguments::command(), words(line)).unwrap();
+            let root = definition();
+            let translated = CommandLine::translate(&root, words(line)).unwrap();
             assert_eq!(
                 (translated.own, translated.for_cdk.join(" ").as_str()),
                 (words(own), for_cdk),
@@ -268,6 +336,7 @@ mod tests {
             ("deploy --progress", "needs a value"),
             ("deploy --dry-run=maybe", "unexpected value"),
             ("status --region eu-west-1", "unexpected argument"),
+            ("destroy Web --no-execute", "no `--no-execute`"),
             ("deploy --look", "unexpected argument"),
         ];
         for (line, expected) in table {

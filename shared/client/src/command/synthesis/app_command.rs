@@ -1,4 +1,4 @@
-//! Recognizes the commands of apps whose process can be started before the user has saved.
+//! Recognizes the commands of apps whose process can be started before the user has saved, or beside the type check.
 
 /// A command such as `npx tsc && npx tsx bin/shop.ts`.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,6 +37,10 @@ impl AppCommand {
             return None;
         }
         Some(Self { tsc, runner: runner.join(" "), entry: (*entry).to_owned() })
+    }
+
+    pub fn without_tsc(&self) -> String {
+        format!("{} {}", self.runner, self.entry)
     }
 
     /// Returns the command without `tsc`, and with a script that runs before the first module. `script` has to be quoted.

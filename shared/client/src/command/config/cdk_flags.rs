@@ -1,6 +1,9 @@
 //! Says what becomes of the flags and settings of aws-cdk 2.1149 that `cdkdctl` does not have.
 
-use crate::settings::Settings;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+
+use crate::settings::{Settings, variable};
 
 /// What becomes of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,38 +21,62 @@ const IGNORED: &str = "--progress --ec2creds -i --asset-parallelism --asset-preb
     --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds";
 
 const PASSED_ON: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
-    --validation --build --unstable --trace --debug --debug-app --debug-cli";
+    --validation --build --unstable --trace --debug --debug-app --debug-cli --plugin";
 
-/// Flags that other commands of `cdkdctl` have, and the commands that take them only for the sake of CDK.
+/// What some commands do with a flag. This counts before the other lists.
 const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
-    ("--yes -y", "list synth publish-assets drift bootstrap", Use::Ignored),
-    ("--concurrency", "publish-assets", Use::Ignored),
-    ("--exclusively -e", "synth", Use::PassedOn),
-    ("--region", "list synth", Use::PassedOn),
-    ("--force -f", "rollback", Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN }),
+    ("--yes", "plan list synth publish-assets gc doctor", Use::Ignored),
+    // An asset is skipped only if its `ETag` proves that it has the right content.
+    ("--concurrency --force", "publish-assets", Use::Ignored),
+    ("--strict --ignore-errors", "list destroy drift rollback bootstrap gc doctor", Use::Ignored),
+    ("--app --context --output", "bootstrap gc doctor", Use::Ignored),
+    (
+        "--validate-bootstrap-version --qualifier --bootstrap-stack-name --confirm",
+        "rollback bootstrap gc",
+        Use::Ignored,
+    ),
+    ("--exclusively --strict --ignore-errors --staging --watch", "synth", Use::PassedOn),
+    ("--force", "rollback", Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN }),
+    ("--region", "doctor", Use::Refused { unless: "", instead: "set `AWS_REGION`" }),
+    (
+        "--rollback",
+        "import",
+        Use::Refused { unless: "true", instead: "a failed import is always rolled back" },
+    ),
+    (
+        "--action --type --rollback-buffer-days --created-buffer-days",
+        "gc",
+        Use::Refused {
+            unless: "full all",
+            instead: "it cleans the storage of cdkd, and has `--dry-run` and `--older-than`",
+        },
+    ),
+    (
+        "--bootstrap-bucket-name --bootstrap-kms-key-id --example-permissions-boundary --custom-permissions-boundary \
+         --apply-permissions-boundary-to-all-roles --bootstrap-customer-key --public-access-block-configuration \
+         --deny-external-id --tags --trust --trust-for-lookup --untrust --cloudformation-execution-policies \
+         --termination-protection --show-template --template --previous-parameters",
+        "bootstrap",
+        Use::Refused {
+            unless: "",
+            instead: "it only creates storage; `cdkdctl install` sets up roles and trust",
+        },
+    ),
 ];
 
-const WITH_VALUE: &str = "--progress --asset-build-concurrency --change-set-name --toolkit-stack-name --context-lines \
-    --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds \
-    --telemetry-file --build --unstable --concurrency --region --plugin -p --proxy --ca-bundle-path -r --method -m \
-    --build-exclude -E --template --orphan";
+/// The keys of `cdk.json` that say how AWS is reached, and the variables that say so to `cdkdctl`.
+const OF_NETWORK: [(&str, &[&str]); 2] =
+    [("proxy", &["HTTPS_PROXY", "https_proxy"]), ("caBundlePath", &["AWS_CA_BUNDLE"])];
 
 const NO_CHANGE_SETS: &str =
     "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` executes it";
 const NOTHING_TO_ORPHAN: &str = "a failed rollback blocks no later deploy, so deploy again; \
     `cdkdctl release STACK --resource PATH` stops managing a resource that cannot go back";
-const IN_SYNTH: &str = "run `cdk synth` with it and then name its folder: `cdkdctl deploy cdk.out`";
 
 /// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
 /// do instead. Keys that only matter for `cdk synth` are not listed, because that reads them itself.
 const REFUSED: &[(&str, &str, &str, &str)] = &[
-    (
-        "--plugin -p",
-        "",
-        "",
-        "set it in `cdk.json`, or run `cdk synth` with it and then name its folder: `cdkdctl deploy cdk.out`",
-    ),
-    ("--strict --ignore-errors", "false", "", IN_SYNTH),
+    ("--ignore-errors", "false", "", "correct the errors, or name only the stacks that have none"),
     (
         "--staging",
         "true",
@@ -93,10 +120,10 @@ const REFUSED: &[(&str, &str, &str, &str)] = &[
         "leave it out: the service builds and publishes only the assets that are missing",
     ),
     (
-        "--ignore-no-stacks",
-        "false",
-        "ignoreNoStacks",
-        "check whether `cdkdctl list` prints anything before you deploy",
+        "--record-resource-mapping --resource-mapping-inline",
+        "",
+        "",
+        "give `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`",
     ),
     ("--template", "", "", "a plan compares with what is deployed; use `cdk diff --template` for two files"),
     ("", "", "deploy diff destroy", "give the flags on the command line"),
@@ -114,7 +141,7 @@ const COMMANDS: &[(&str, &str)] = &[
         "run `cdk context`: it only changes `cdk.context.json`, which `cdkdctl` uses when it runs the app",
     ),
     (
-        "init acknowledge ack notices flags metadata docs doc",
+        "init acknowledge ack notices flags metadata docs doc explore lsp cli-telemetry",
         "run it with `cdk`: it does not concern what is deployed",
     ),
     ("validate", "`cdkdctl plan` runs the validations of the app, and says what AWS would refuse"),
@@ -127,11 +154,11 @@ pub fn instead_of_command(name: &str) -> Option<&'static str> {
     COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
 }
 
-fn has(list: &str, word: &str) -> bool {
+pub(super) fn has(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|entry| entry == word)
 }
 
-/// Returns what a command does with a flag, or `None` if CDK has no such flag either.
+/// Returns what a command does with a flag, or `None` if no list has it.
 pub fn use_of(flag: &str, command: &str) -> Option<Use> {
     let of_command = OF_SOME_COMMANDS.iter().filter(|(_, commands, _)| has(commands, command));
     let refused =
@@ -143,8 +170,22 @@ pub fn use_of(flag: &str, command: &str) -> Option<Use> {
     all.find(|(flags, _)| has(flags, flag)).map(|(_, usage)| usage)
 }
 
-pub fn takes_value(flag: &str) -> bool {
-    has(WITH_VALUE, flag)
+/// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.
+pub fn check_connection(settings: &Settings) -> Result<()> {
+    let refused = |setting: &str, instead: &str| {
+        Error::of(Code::InvalidInput, format!("cdkdctl does not take {setting}"))
+            .hint(format!("set `{instead}` too"))
+    };
+
+    for (key, variables) in OF_NETWORK {
+        if settings.text(key)?.is_some() && variables.iter().all(|name| variable(name).is_none()) {
+            return Err(refused(&format!("the setting `{key}` of CDK"), &variables.join("` or `")));
+        }
+    }
+    if variable("AMAZON_ACCESS_KEY_ID").is_some() && variable("AWS_ACCESS_KEY_ID").is_none() {
+        return Err(refused("credentials from `AMAZON_ACCESS_KEY_ID`, as CDK does", "AWS_ACCESS_KEY_ID"));
+    }
+    Ok(())
 }
 
 /// Returns a sentence for each setting that would change the result in CDK, and has no effect.
@@ -175,7 +216,8 @@ mod tests {
             code(IGNORED),
             code(PASSED_ON)
         );
-        let refused = "`cdkdctl` refuses these flags, and says for these keys that they have no effect:\n\n\
+        let refused = "`cdkdctl` refuses these flags and their variables. It says that these keys have no effect, and refuses\n\
+            `proxy` and `caBundlePath` without the variable that takes their place:\n\n\
             | flags | unless they are | keys of `cdk.json` | instead |\n|---|---|---|---|\n";
         let row = |(flags, unless, keys, instead): &(&str, &str, &str, &str)| {
             format!("| {} | {} | {} | {instead} |\n", code(flags), code(unless), code(keys))

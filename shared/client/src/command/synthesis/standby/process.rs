@@ -1,4 +1,4 @@
-//! One `cdk synth` that has been started early. `preload.cjs` describes the files through which its app is controlled.
+//! One synthesis that has been started early. `preload.cjs` describes the files through which its app is controlled.
 
 use std::io::{self, PipeReader};
 use std::path::{Path, PathBuf};
@@ -7,39 +7,49 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use cdkd_client::Result;
-use serde_json::json;
+use serde::Serialize;
 use tempfile::TempDir;
 
-use super::app_command::AppCommand;
 use crate::print::quoted;
 use crate::relay::{self, Messages};
+use crate::synthesis::app_command::AppCommand;
 
 const POLL: Duration = Duration::from_millis(5);
 
+/// What `preload.cjs` has to know.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Preload<'p> {
+    pub parent: u32,
+    pub entry: &'p Path,
+    /// The files that the app loads while it waits.
+    pub modules: &'p [PathBuf],
+    pub has_cli: bool,
+}
+
 pub struct PausedSynthesis {
-    cdk: Child,
+    /// The CLI, or the shell of the app.
+    process: Child,
     messages: Option<PipeReader>,
     /// The app ends by itself when this folder is removed.
     folder: TempDir,
 }
 
 impl PausedSynthesis {
-    /// `cdk` returns the command of CDK for the command of an app. `modules` are the files that the app loads while it waits.
+    /// `launcher` returns what runs the command line of an app.
     pub fn start(
         app: &AppCommand,
-        entry: &Path,
-        modules: &[PathBuf],
-        cdk: impl FnOnce(String) -> Option<Command>,
+        preload: &Preload<'_>,
+        launcher: impl FnOnce(&str) -> Option<Command>,
     ) -> Option<Self> {
         let folder = TempDir::with_prefix("cdkd-standby-").ok()?;
         let script = folder.path().join("preload.cjs");
-        let settings = json!({ "parent": std::process::id(), "entry": entry.to_str()?, "modules": modules });
         fs::write(&script, include_str!("preload.cjs")).ok()?;
-        fs::write(folder.path().join("settings.json"), settings.to_string()).ok()?;
+        fs::write(folder.path().join("settings.json"), serde_json::to_vec(preload).ok()?).ok()?;
         let (messages, writer) = io::pipe().ok()?;
-        let mut command = cdk(app.with_preload(&quoted(script.to_str()?)))?;
-        let cdk = command.stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
-        Some(Self { cdk, messages: Some(messages), folder })
+        let mut command = launcher(&app.with_preload(&quoted(script.to_str()?)))?;
+        let process = command.stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
+        Some(Self { process, messages: Some(messages), folder })
     }
 
     /// Lets the app go on.
@@ -54,18 +64,18 @@ impl PausedSynthesis {
         }
     }
 
-    /// Waits for the end of `cdk synth`. Returns `None` if the synthesis has to start anew.
+    /// Waits for the end. Returns `None` if the synthesis has to start anew.
     pub fn wait(&mut self) -> Option<Result<()>> {
         // Without this file, CDK has failed before the save, perhaps for a reason that the save has removed.
         while !self.file("started").exists() {
-            if self.is_outdated() || self.cdk.try_wait().ok()?.is_some() {
+            if self.is_outdated() || self.process.try_wait().ok()?.is_some() {
                 return None;
             }
             thread::sleep(POLL);
         }
         let messages = self.messages.take().map(Messages::relay);
         while !self.is_outdated() {
-            if let Some(status) = self.cdk.try_wait().ok()? {
+            if let Some(status) = self.process.try_wait().ok()? {
                 if let Some(messages) = messages {
                     messages.finish();
                 }
@@ -93,6 +103,6 @@ impl PausedSynthesis {
 impl Drop for PausedSynthesis {
     fn drop(&mut self) {
         // If CDK saw its app end, it would remove the lock of the output folder, which the next synthesis may have by then.
-        let _ended = self.cdk.kill().and_then(|()| self.cdk.wait());
+        let _ended = self.process.kill().and_then(|()| self.process.wait());
     }
 }

@@ -22,11 +22,12 @@ impl TypeCheck {
     /// Returns `None` if the app has no `tsc` of its own.
     pub fn find(folder: &Path, arguments: Vec<String>) -> Option<Self> {
         let program = installed(folder, ".bin/tsc")?;
-        Some(Self { program, arguments, folder: folder.to_owned(), runs_first: true })
+        let check = Self { program, arguments, folder: folder.to_owned(), runs_first: true };
+        Some(Self { runs_first: check.writes_files(), ..check })
     }
 
     /// Whether it may compile files that the app or its assets need.
-    pub fn writes_files(&self) -> bool {
+    fn writes_files(&self) -> bool {
         let Ok(shown) = self.command().arg("--showConfig").output() else { return true };
         let configuration: Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();
         let is_on = |option: &str| configuration["compilerOptions"][option] == true;

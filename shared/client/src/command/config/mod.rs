@@ -1,0 +1,246 @@
+//! Resolves flags, variables and `cdk.json` once, for all commands.
+//!
+//! An option is declared only as a flag. A variable or a key that stands for it is added to the command line before that is parsed,
+//! so a command cannot treat them differently by mistake. A flag counts before a variable, and a variable before a key.
+
+mod cdk_flags;
+mod cdk_options;
+mod command_line;
+mod origin;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use clap::error::ErrorKind;
+use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _};
+
+use self::cdk_flags::has;
+use self::command_line::CommandLine;
+pub use self::origin::Origin;
+use self::origin::Setting;
+use crate::app::{App, AppOptions};
+use crate::app_argument::{self, AppArgument};
+use crate::settings::{Settings, variable};
+use crate::{Arguments, Command, help};
+
+/// The commands that take an app, or look stacks up in one. They have [`AppOptions`] and `--region`.
+const WITH_APP: &str = "deploy watch plan import publish-assets list synth local destroy rollback cancel history outputs resources \
+    uses unlock drift scrub adopt release state";
+const WITH_STORAGE: &str = "bootstrap gc";
+
+/// What holds for any command: what is printed, and for which account, region, app and stacks.
+#[derive(Args, Clone)]
+#[command(about = None, long_about = None)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Config {
+    /// Prints only the result
+    #[arg(long, short, global = true)]
+    pub quiet: bool,
+    /// Prints the result as JSON
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// Prints the equivalent AWS CLI commands, and changes nothing
+    #[arg(long, global = true)]
+    pub print: bool,
+    /// The AWS profile; defaults to `CDK_PROFILE`, or `profile` in `cdk.json`
+    #[arg(long, global = true, value_name = "NAME")]
+    pub profile: Option<String>,
+    /// A role to assume before anything else
+    #[arg(long, global = true, value_name = "ARN")]
+    pub role_arn: Option<String>,
+    /// Also prints logical ids, CDK's automatic exports, all properties of new resources, and the S3 locations of a run
+    #[arg(long, short, global = true, overrides_with = "verbose")]
+    pub verbose: bool,
+    /// Prints plain progress to standard output
+    #[arg(long, global = true)]
+    pub ci: bool,
+    /// Disables colored output
+    #[arg(long, global = true)]
+    pub no_color: bool,
+    /// The region of the stacks that name none. cdkd is looked for there only if the environment has no region.
+    #[arg(skip)]
+    pub region: Option<String>,
+    /// The app or the assembly that the first argument names.
+    #[arg(skip)]
+    pub app_path: Option<PathBuf>,
+    #[arg(skip)]
+    pub app_options: AppOptions,
+    /// The names and patterns of stacks, as they were given.
+    #[arg(skip)]
+    pub stacks: Vec<String>,
+    /// The flags that are passed on to the CDK command line tool.
+    #[arg(skip)]
+    pub for_cdk: Vec<String>,
+    /// What the user has to be told about settings without an effect.
+    #[arg(skip)]
+    pub notes: Vec<String>,
+    #[arg(skip)]
+    origins: BTreeMap<String, Origin>,
+}
+
+impl Config {
+    pub fn app(&self) -> Result<App> {
+        App::find(self.app_path.as_deref(), &self.stacks, &self.app_options)
+    }
+
+    /// Returns where a flag comes from. `name` has no dashes in front.
+    pub fn origin(&self, name: &str) -> Option<&Origin> {
+        self.origins.get(name)
+    }
+
+    pub fn is_on_command_line(&self, name: &str) -> bool {
+        self.origin(name) == Some(&Origin::Flag)
+    }
+
+    /// Returns the region of `--region`. Unlike a variable or a key, that also leaves out the deployed stacks of other regions.
+    pub fn only_region(&self) -> Option<&str> {
+        self.region.as_deref().filter(|_| self.is_on_command_line("region"))
+    }
+
+    /// Names the variables and keys that have chosen the account or the region.
+    pub fn choices(&self) -> Option<String> {
+        let mut choices = Vec::new();
+        for (name, value) in [("profile", &self.profile), ("region", &self.region)] {
+            if let Some((value, origin)) = value.as_ref().zip(self.origin(name))
+                && *origin != Origin::Flag
+            {
+                choices.push(format!("the {name} {value} comes from {origin}"));
+            }
+        }
+        (!choices.is_empty()).then(|| choices.join(", and "))
+    }
+
+    fn set_app(&mut self, argument: &AppArgument) {
+        self.app_path.clone_from(&argument.path);
+        self.stacks.clone_from(&argument.stacks);
+
+        // An assembly on the command line counts before `CDK_APP`.
+        if argument.is_assembly() && !self.is_on_command_line("app") {
+            self.app_options.app = None;
+        }
+    }
+}
+
+/// Returns all commands with their options.
+pub fn definition() -> clap::Command {
+    let region = Arg::new("region").long("region").value_name("REGION").global(true);
+
+    Arguments::command().mut_subcommands(|command| {
+        if has(WITH_APP, command.get_name()) {
+            let options = AppOptions::augment_args(clap::Command::new(""));
+            let help = "The region of stacks that specify none; of deployed stacks, it selects only those in that region";
+            command.args(options.get_arguments()).arg(region.clone().help(help))
+        } else if has(WITH_STORAGE, command.get_name()) {
+            command.arg(region.clone().help("The region of the asset storage; defaults to that of the installation"))
+        } else {
+            command
+        }
+    })
+}
+
+/// Parses a command line alone, which may be one for the CDK command line tool.
+pub fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Arguments, clap::Error> {
+    let root = definition();
+    let line = CommandLine::translate(&root, line)
+        .map_err(|refusal| clap::Error::raw(ErrorKind::UnknownArgument, format!("{refusal}\n")))?;
+    read(&line)
+}
+
+/// Parses a command line together with the variables and the settings that count for it.
+pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
+    let root = definition();
+    let mut line =
+        CommandLine::translate(&root, line).map_err(|refusal| Error::of(Code::InvalidInput, refusal))?;
+    let command = line.command();
+    if has("explain completions", command) {
+        return read_with_settings(&line);
+    }
+
+    let mut added = origin::of_variables(&line, variable);
+    add_all(&mut line, &added)?;
+
+    // The arguments say to which app the command belongs, and so which `cdk.json` counts.
+    let mut so_far = read_with_settings(&line)?;
+    let argument = app_argument::split(&so_far.command.names(), &so_far.config)?;
+    so_far.config.set_app(&argument);
+    let app = so_far.config.app().ok();
+    let settings = match &app {
+        Some(app) => app.settings.clone(),
+        None => Settings::of(argument.path.as_deref().unwrap_or(Path::new(".")))?,
+    };
+
+    added.extend(origin::of_keys(command, &settings)?);
+    added.extend(origin::of_amazon_variables(variable));
+    add_all(&mut line, &added)?;
+    if !has("list synth local", command) {
+        cdk_flags::check_connection(&settings)?;
+    }
+
+    let mut arguments = read_with_settings(&line)?;
+    let config = &mut arguments.config;
+    config.set_app(&argument);
+
+    // A command without `--region` still has to find cdkd where a deploy does.
+    if let Some(setting) = added.into_iter().find(|setting| setting.flag == "--region")
+        && config.region.is_none()
+    {
+        config.region = setting.values.into_iter().next();
+        config.origins.insert("region".to_owned(), setting.origin);
+    }
+
+    if has("deploy watch plan import publish-assets destroy", command) {
+        config.notes.extend(cdk_flags::unused_settings(&settings));
+    }
+    if app.is_some_and(|app| app.source.is_none()) && !config.app_options.context.is_empty() {
+        config.notes.push("`--context` has no effect on an app that is synthesized already".to_owned());
+    }
+    Ok(arguments)
+}
+
+fn add_all(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
+    for setting in settings {
+        if setting.applies_to(line) {
+            line.add(setting.clone()).map_err(|refusal| Error::of(Code::InvalidInput, refusal))?;
+        }
+    }
+    Ok(())
+}
+
+/// The command line alone is valid, so the cause of an error is a variable or a key.
+fn read_with_settings(line: &CommandLine<'_>) -> Result<Arguments> {
+    read(line).map_err(|error| {
+        let text = error.to_string();
+        let problem = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+
+        let mut origins = Vec::new();
+        for (name, origin) in line.origins.iter().filter(|(_, origin)| **origin != Origin::Flag) {
+            origins.push(format!("`--{name}` comes from {origin}"));
+        }
+        Error::of(Code::InvalidInput, problem).hint(origins.join(", and "))
+    })
+}
+
+fn read(line: &CommandLine<'_>) -> std::result::Result<Arguments, clap::Error> {
+    let matches = help::arrange(definition()).try_get_matches_from(&line.own)?;
+    let Arguments { command, mut config } = Arguments::from_arg_matches(&matches)?;
+
+    let of_command: &ArgMatches = matches.subcommand().map_or(&matches, |(_, matches)| matches);
+    config.region = of_command.try_get_one("region").ok().flatten().cloned();
+    if has(WITH_APP, line.command()) {
+        config.app_options = AppOptions::from_arg_matches(of_command)?;
+    }
+
+    config.profile.take_if(|name| name.is_empty());
+    // `install` has a flag of the same name, for the role of CloudFormation.
+    if matches!(command, Command::Install(_)) {
+        config.role_arn = None;
+    }
+
+    config.for_cdk.clone_from(&line.for_cdk);
+    config.notes.clone_from(&line.notes);
+    config.origins.clone_from(&line.origins);
+    Ok(Arguments { command, config })
+}

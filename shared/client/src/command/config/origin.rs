@@ -1,0 +1,167 @@
+//! Finds the flags that come from the environment and from `cdk.json`, as the CDK CLI does.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use cdkd_client::Result;
+use cdkd_core::input::options::Approval;
+
+use super::cdk_flags::{self, Use, has};
+use super::cdk_options::{self, CdkOption};
+use super::command_line::CommandLine;
+use crate::approve::LEVELS;
+use crate::settings::Settings;
+
+/// The flags of CDK that a saved plan has decided already.
+const OF_PLAN: &str = "--app --context --output --region --all --exclusively --strict --parameters --previous-parameters --tags \
+    --notification-arns --rollback-trigger-alarm-arns --monitoring-time-minutes";
+
+/// The flags that the commands which CDK lacks take from variables. A consent is never among them.
+const OF_ALL_COMMANDS: &str =
+    "--profile --region --app --context --output --verbose --ci --color --no-color --proxy --ca-bundle-path";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Flag,
+    Variable(String),
+    Key { name: &'static str, file: PathBuf },
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag => f.write_str("the command line"),
+            Self::Variable(name) => write!(f, "`{name}`"),
+            Self::Key { name, file } => {
+                write!(f, "`{name}` in {}", file.strip_prefix(".").unwrap_or(file).display())
+            }
+        }
+    }
+}
+
+/// A flag that is not on the command line.
+#[derive(Clone, Debug)]
+pub struct Setting {
+    pub flag: &'static str,
+    pub values: Vec<String>,
+    pub origin: Origin,
+}
+
+impl Setting {
+    /// Whether the command gets the flag. Any command may still look for cdkd in the region.
+    pub fn applies_to(&self, line: &CommandLine<'_>) -> bool {
+        let is_decided = line.command() == "deploy" && line.has("--plan") && has(OF_PLAN, self.flag);
+        // The CLI reads the variables of the flags that are passed on to it.
+        let is_refused = matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }));
+        !is_decided && (line.is_own(self.flag) || is_refused && self.flag != "--region")
+    }
+}
+
+/// Returns the flags for which there is a variable, such as `CDK_REQUIRE_APPROVAL`.
+pub fn of_variables(line: &CommandLine<'_>, variable: impl Fn(&str) -> Option<String>) -> Vec<Setting> {
+    let command = line.command();
+    let mut options: Vec<CdkOption> = cdk_options::of_command(command).collect();
+    options.retain(|option| cdk_options::has_command(command) || has(OF_ALL_COMMANDS, option.name()));
+    // A plan has to show what the deploy in the same environment does.
+    if has("plan watch", command) {
+        options.extend(cdk_options::of_command("deploy").filter(|option| line.is_own(option.name())));
+    }
+
+    let mut settings = Vec::new();
+    for option in options {
+        for spelling in option.spellings() {
+            let name = format!("CDK_{}", spelling.trim_start_matches('-').replace('-', "_").to_uppercase());
+            let Some(value) = variable(&name) else { continue };
+
+            // For CDK, a switch is off with any other value than `true`.
+            let value = if option.takes_value() { value } else { (value == "true").to_string() };
+            // The variable means the role of CloudFormation, and only the short flag has that meaning here.
+            let flag = if option.name() == "--role-arn" { "-r" } else { option.name() };
+            settings.push(Setting { flag, values: vec![value], origin: Origin::Variable(name) });
+        }
+    }
+    settings
+}
+
+/// Returns the flags for which `cdk.json` or `~/.cdk.json` has a key. [`crate::app::App`] reads the keys about the app itself.
+pub fn of_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
+    let mut found = Vec::new();
+    let mut add = |flag: &'static str, name: &'static str, values: Vec<String>| {
+        if let Some(file) = settings.file_with(name)
+            && !values.is_empty()
+        {
+            found.push(Setting { flag, values, origin: Origin::Key { name, file: file.to_owned() } });
+        }
+    };
+
+    add("--profile", "profile", Vec::from_iter(settings.text("profile")?));
+    add("--region", "region", Vec::from_iter(settings.text("region")?));
+
+    if has("deploy watch plan import", command) {
+        add("--tags", "tags", settings.tags()?.iter().map(|(key, value)| format!("{key}={value}")).collect());
+    }
+
+    if has("deploy watch", command) {
+        settings.get::<Approval>("requireApproval", LEVELS)?;
+        add("--require-approval", "requireApproval", Vec::from_iter(settings.text("requireApproval")?));
+
+        let file = settings.text("outputsFile")?.map(|file| settings.folder.join(file).display().to_string());
+        add("--outputs-file", "outputsFile", Vec::from_iter(file));
+
+        for (flag, name) in [("--rollback", "rollback"), ("--ignore-no-stacks", "ignoreNoStacks")] {
+            let is_on: Option<bool> = settings.get(name, "true or false")?;
+            add(flag, name, is_on.iter().map(bool::to_string).collect());
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the region in a variable that CDK reads, and the SDK does not.
+pub fn of_amazon_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
+    let names = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
+    let (name, region) = names.into_iter().find_map(|name| Some((name, variable(name)?)))?;
+
+    let origin = Origin::Variable(name.to_owned());
+    name.starts_with("AMAZON").then(|| Setting { flag: "--region", values: vec![region], origin })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_variable(line: &str, assignment: &str) -> String {
+        let root = crate::config::definition();
+        let words = ["cdkdctl"].into_iter().chain(line.split(' ')).map(Into::into);
+        let mut line = CommandLine::translate(&root, words).unwrap();
+        let (name, value) = assignment.split_once('=').unwrap();
+
+        let settings = of_variables(&line, |asked| (asked == name).then(|| value.to_owned()));
+        match crate::config::add_all(&mut line, &settings) {
+            Ok(()) => line.own[1..].join(" ".as_ref()).into_string().unwrap(),
+            Err(error) => error.message.split(':').next().unwrap().to_owned(),
+        }
+    }
+
+    #[test]
+    fn a_variable_is_a_flag_unless_the_command_line_has_that() {
+        let table = [
+            ("deploy", "CDK_PROFILE=sandbox", "deploy --profile=sandbox"),
+            ("status", "CDK_PROFILE=sandbox", "status --profile=sandbox"),
+            ("deploy --profile a", "CDK_PROFILE=sandbox", "deploy --profile a"),
+            ("deploy Api", "CDK_EXCLUSIVELY=true", "deploy Api --exclusively"),
+            ("deploy Api", "CDK_EXCLUSIVELY=1", "deploy Api"),
+            ("deploy -R", "CDK_ROLLBACK=true", "deploy --no-rollback"),
+            ("destroy --no-force", "CDK_YES=true", "destroy"),
+            ("diff", "CDK_TAGS=a=b", "diff --tags=a=b"),
+            ("diff", "CDK_EXECUTE=false", "diff"),
+            ("deploy --plan 1", "CDK_TAGS=a=b", "deploy --plan 1"),
+            ("uninstall", "CDK_YES=true", "uninstall"),
+            ("local exec A -- ls", "CDK_REGION=eu-west-1", "local exec A --region=eu-west-1 -- ls"),
+            ("deploy", "CDK_EXECUTE=false", "`CDK_EXECUTE` is set, but cdkdctl has no `--execute=false`"),
+            ("deploy", "CDK_ROLE_ARN=arn", "`CDK_ROLE_ARN` is set, but cdkdctl has no `-r`"),
+        ];
+        for (line, variable, expected) in table {
+            assert_eq!(with_variable(line, variable), expected, "{variable} {line}");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Finds the stacks of a command that needs them to exist, such as `destroy`. A pattern never stands for a stack of another app here.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{DeployedResource, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::select::stack_not_found;
+use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::name::{RecordKey, StackName};
+
+use super::{Deployed, Meaning, is_plain, needs_no_app, refuse_namesakes};
+use crate::app::App;
+use crate::patterns::{self, Wildcards};
+use crate::region_runs::{self, Dependencies, NamedStacks};
+use crate::select::top_level;
+
+/// Which stacks count as existing.
+#[derive(Clone, Copy)]
+pub enum Stacks {
+    OnRecord,
+    /// Also those that deploys in line are going to create.
+    OnRecordOrAwaited,
+}
+
+pub enum Existing {
+    /// No app knows the names, so the run looks them up.
+    Named(NamedStacks),
+    Found {
+        stacks: Dependencies,
+        /// The stacks of the app that are meant, and that cdkd does not have.
+        missing: Vec<RecordKey>,
+        on_record: BTreeSet<RecordKey>,
+    },
+}
+
+impl Existing {
+    /// Returns the runs that destroy the stacks. There are several only if one run could not tell in which region a name is meant.
+    pub fn runs(self) -> Vec<NamedStacks> {
+        let (stacks, on_record) = match self {
+            Self::Named(named) => return vec![named],
+            Self::Found { stacks, on_record, .. } => (stacks, on_record),
+        };
+
+        let is_ambiguous =
+            |key: &RecordKey| on_record.iter().any(|other| other.stack == key.stack && other != key);
+        if stacks.is_empty() || stacks.keys().any(is_ambiguous) {
+            return region_runs::split(stacks);
+        }
+        vec![NamedStacks::of(stacks.keys())]
+    }
+}
+
+impl Deployed<'_> {
+    /// Returns the names of the stacks, and their region if they have one in common. Without arguments, there are no names.
+    pub async fn find(&self) -> Result<NamedStacks> {
+        if self.config.stacks.is_empty() && self.config.app_path.is_none() {
+            return Ok(self.as_named(&[]));
+        }
+
+        match Box::pin(self.existing(false, Stacks::OnRecord)).await? {
+            Existing::Named(named) => Ok(named),
+            // A release goes on with stacks that cdkd has forgotten already, so a plain name stays.
+            Existing::Found { mut stacks, missing, on_record } => {
+                if self.config.stacks.iter().all(|word| is_plain(word)) {
+                    stacks.extend(missing.into_iter().map(|key| (key, BTreeSet::new())));
+                }
+                if stacks.is_empty() {
+                    let message = format!(
+                        "no stack of the app that matches `{}` is deployed",
+                        self.config.stacks.join(" ")
+                    );
+                    return Err(
+                        Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks")
+                    );
+                }
+                refuse_namesakes(NamedStacks::of(stacks.keys()), &stacks, &on_record)
+            }
+        }
+    }
+
+    /// Finds the stacks that the arguments name, or with `all` those outside of stages.
+    pub async fn existing(&self, all: bool, among: Stacks) -> Result<Existing> {
+        let (app, assembly) = match self.app()? {
+            Ok(listed) => listed,
+            Err(error) if all => return Err(needs_no_app(error)),
+            Err(error) => return self.without_app().await.ok_or_else(|| needs_no_app(error)),
+        };
+
+        let words =
+            if all { top_level(&app, &assembly, self.client)? } else { named_or_only(&app, &assembly)? };
+        let Meaning { in_app: mut stacks, others } = self.meaning(&assembly, &words, Wildcards::OnlyPaths)?;
+        if let Some(word) = others.iter().find(|word| !is_plain(word)) {
+            return Err(needs_no_app(stack_not_found(&assembly, word).into()));
+        }
+        if stacks.is_empty() {
+            return Ok(Existing::Named(self.as_named(&others)));
+        }
+
+        // The line is read first, because a run leaves it only after it has locked its stacks.
+        let awaited = match among {
+            Stacks::OnRecord => BTreeSet::new(),
+            Stacks::OnRecordOrAwaited => self.client.awaited_stacks().await?,
+        };
+        let on_record = self.on_record(&stacks).await?;
+        self.point_to_namesakes(&stacks, &on_record);
+
+        let unlisted = stacks.keys().filter(|key| !on_record.contains(key) && !awaited.contains(key));
+        let missing = self.client.without_any_record(unlisted.cloned().collect()).await?;
+        stacks.retain(|key, _| !missing.contains(key));
+
+        for name in &others {
+            match self.client.find_stack(name, self.config.region.as_deref()).await {
+                Err(error) if error.is(Code::StackNotFound) && !stacks.is_empty() => {
+                    self.terminal.warn(&error.message);
+                }
+                key => drop(stacks.insert(key?, BTreeSet::new())),
+            }
+        }
+        Ok(Existing::Found { stacks, missing, on_record })
+    }
+
+    /// Finds stacks under the names that CDK gives to their construct paths. A name counts only if the deployed resources confirm
+    /// the path, because the command may destroy the stack.
+    async fn without_app(&self) -> Option<Existing> {
+        let words = &self.config.stacks;
+        if !words.is_empty() && words.iter().all(|word| is_plain(word)) {
+            return Some(Existing::Named(self.as_named(words)));
+        }
+
+        let mut keys = BTreeSet::new();
+        for name in words {
+            // A pattern could match the stacks of other apps.
+            let name_in_aws: StackName = name.replace('/', "-").parse().ok()?;
+            let found = async {
+                let key = self.client.find_stack(name_in_aws.as_str(), self.config.region.as_deref()).await?;
+                Ok::<_, Error>((self.client.resources(&key).await?, key))
+            };
+            let (resources, key) = match found.await {
+                // A destroy that has failed half way is repeated with the same paths.
+                Err(error) if error.is(Code::StackNotFound) && name.contains('/') => {
+                    self.terminal.announce(&format!("`{name}` is left out, because {}", error.message));
+                    continue;
+                }
+                found => found.ok()?,
+            };
+
+            let prefix = format!("{name}/");
+            let is_below = |resource: &DeployedResource| {
+                resource.path.as_ref().is_some_and(|path| path.starts_with(&prefix))
+            };
+            if name.contains('/') && !resources.iter().any(is_below) {
+                return None;
+            }
+            keys.insert(key);
+        }
+        (!keys.is_empty()).then(|| Existing::Named(NamedStacks::of(&keys)))
+    }
+}
+
+/// Returns the words of the command. As in CDK, an app with one stack outside of stages needs none.
+fn named_or_only(app: &App, assembly: &Assembly) -> Result<Vec<String>> {
+    if !app.stacks.is_empty() && !app.is_whole_stage {
+        return Ok(app.stacks.clone());
+    }
+
+    let top_level = patterns::top_level(assembly);
+    if top_level.len() != 1 || app.is_whole_stage {
+        return Err(Error::of(Code::InvalidInput, "no stack of the app is named")
+            .hint("`cdkdctl list` shows their names, and `--all` selects all"));
+    }
+    Ok(patterns::at(assembly, &top_level).map(|stack| stack.artifact.display_name.clone()).collect())
+}

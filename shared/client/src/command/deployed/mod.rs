@@ -1,0 +1,302 @@
+//! Finds the deployed stacks that the arguments of a command stand for.
+//!
+//! In the folder of an app, a name means first what it means in the app, with the account and the region that the app gives it. A name
+//! that the app lacks is that of a stack in AWS, and so is any name if the app cannot run.
+
+mod existing;
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{Client, DeployedResource, Error, InCloudFormation, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::choice::with_dependencies;
+use cdkd_core::assembly::select::stack_not_found;
+use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
+use cdkd_core::name::RecordKey;
+use futures::{StreamExt as _, stream};
+
+pub use self::existing::{Existing, Stacks};
+use crate::app::App;
+use crate::config::Config;
+use crate::patterns::{self, Indices, Wildcards, is_in_account, is_pattern};
+use crate::region_runs::{self, Dependencies, NamedStacks};
+use crate::terminal::Terminal;
+
+#[derive(Clone, Copy)]
+pub struct Deployed<'a> {
+    pub client: &'a Client,
+    pub config: &'a Config,
+    pub terminal: &'a Terminal,
+}
+
+/// What some words stand for.
+struct Meaning {
+    /// The stacks of the app, deployed or not.
+    in_app: Dependencies,
+    /// The words that the app does not know.
+    others: Vec<String>,
+}
+
+impl Deployed<'_> {
+    /// Runs the app. The inner error says why the names have to do without it.
+    pub fn app(&self) -> Result<Result<(App, Assembly)>> {
+        let config = self.config;
+        let listed = config.app().and_then(|mut app| {
+            app.list(Some(self.client), config, self.terminal)?;
+            let assembly = app.all_stacks()?;
+            Ok((app, assembly))
+        });
+        let Err(error) = &listed else { return Ok(listed) };
+
+        // Whoever names an app or its context means the stacks of that one.
+        let is_named = config.app_path.is_some()
+            || ["app", "context"].iter().any(|flag| config.is_on_command_line(flag));
+        if is_named || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
+            return Err(needs_no_app(error.clone()));
+        }
+        if !error.is(Code::AppNotFound) && !config.stacks.is_empty() {
+            self.terminal.warn(&format!(
+                "the app cannot run, so the names count as those of stacks in AWS: {}",
+                error.message
+            ));
+        }
+        Ok(listed)
+    }
+
+    /// Returns names and patterns of stacks in AWS, for a command that also takes stacks without a record.
+    pub async fn names(&self) -> Result<NamedStacks> {
+        let words = &self.config.stacks;
+        if words.is_empty() {
+            return Ok(self.as_named(words));
+        }
+        let Ok((_, assembly)) = self.app()? else { return Ok(self.as_named(words)) };
+        let Meaning { mut in_app, others } = self.meaning(&assembly, words, Wildcards::AlsoNames)?;
+        if in_app.is_empty() {
+            return Ok(self.as_named(&others));
+        }
+
+        let on_record = self.on_record(&in_app).await?;
+        self.point_to_namesakes(&in_app, &on_record);
+        if words.iter().all(|word| is_pattern(word)) && in_app.keys().any(|key| on_record.contains(key)) {
+            in_app.retain(|key, _| on_record.contains(key));
+        }
+
+        let mut named = NamedStacks::of(in_app.keys());
+        let others = self.as_named(&others);
+        if !others.stacks.is_empty() && others.region != named.region {
+            named.region = None;
+        }
+        named.stacks.extend(others.stacks);
+        refuse_namesakes(named, &in_app, &on_record)
+    }
+
+    /// Returns the name in AWS of the one stack that a command takes, and its region if that is known.
+    pub async fn name(&self) -> Result<(String, Option<String>)> {
+        let NamedStacks { stacks, region } = Box::pin(self.names()).await?;
+        match <[String; 1]>::try_from(stacks) {
+            Ok([name]) => Ok((name, region)),
+            Err(names) => {
+                let message = format!("the command takes one stack, and not {}", names.join(", "));
+                Err(Error::of(Code::AmbiguousStack, message)
+                    .hint("give its construct path, or add `--region`"))
+            }
+        }
+    }
+
+    /// Takes words as names in AWS. A construct path stands for the name that CDK gives to it by default.
+    fn as_named(&self, words: &[String]) -> NamedStacks {
+        let region = if words.is_empty() { self.config.only_region() } else { self.config.region.as_deref() };
+        NamedStacks {
+            stacks: words.iter().map(|word| word.replace('/', "-")).collect(),
+            region: region.map(str::to_owned),
+        }
+    }
+
+    /// Looks words up in the app. Fails if one of them stands only for stacks that this command cannot reach.
+    fn meaning(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Meaning> {
+        for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
+            let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
+            let obstacles: Option<Vec<Error>> =
+                patterns::at(assembly, &found).map(|stack| self.reach(stack).err()).collect();
+            // `--region` may well leave out some of the stacks that are named.
+            if let Some(error) = obstacles.into_iter().flatten().find(|error| error.is(Code::WrongAccount)) {
+                return Err(error);
+            }
+        }
+
+        let found = patterns::matches(assembly, words, wildcards)?;
+        let in_app = self.keys(assembly, &found.stacks);
+        let mut obstacles = patterns::at(assembly, &found.stacks).filter_map(|stack| self.reach(stack).err());
+        if in_app.is_empty() && found.unknown.is_empty() {
+            return Err(obstacles
+                .next()
+                .unwrap_or_else(|| stack_not_found(assembly, &words.join(" ")).into()));
+        }
+        for obstacle in obstacles {
+            self.terminal.warn(&format!("{}, so it is left out", obstacle.message));
+        }
+        Ok(Meaning { in_app, others: found.unknown })
+    }
+
+    /// Returns the key of a stack of the app, unless that is in another account, or `--region` leaves it out.
+    fn reach(&self, stack: &AssemblyStack) -> Result<RecordKey> {
+        const NAMESAKE: &str =
+            "for another stack of that name, run the command outside of the folder of the app";
+        let path = &stack.artifact.display_name;
+        let environment = &stack.artifact.environment;
+
+        if !is_in_account(stack, &self.client.account) {
+            let account = environment.account.as_deref().unwrap_or_default();
+            let message =
+                format!("the app has `{path}` in account {account}, and not in {}", self.client.account);
+            return Err(Error::of(Code::WrongAccount, message)
+                .hint(format!("use the credentials of that account; {NAMESAKE}")));
+        }
+
+        let region = environment.region.as_deref().or(self.config.region.as_deref());
+        let key = RecordKey::parse(&stack.artifact.name, region.unwrap_or(self.client.region.as_str()))?;
+        match self.config.only_region() {
+            Some(asked) if !asked.eq_ignore_ascii_case(key.region.as_str()) => {
+                let message = format!("the app has `{path}` in {}, and not in {asked}", key.region);
+                Err(Error::of(Code::StackNotFound, message).hint(format!("leave out `--region`; {NAMESAKE}")))
+            }
+            _ => Ok(key),
+        }
+    }
+
+    /// Returns the keys of those of some stacks that can be [reached](Self::reach), each with those that it needs.
+    pub fn keys(&self, assembly: &Assembly, indices: &Indices) -> Dependencies {
+        let key_of = |index: &usize| self.reach(assembly.stacks.get(*index)?).ok();
+
+        let mut dependencies = Dependencies::new();
+        for index in indices {
+            let Some(key) = key_of(index) else { continue };
+            let needed = with_dependencies(assembly, Indices::from([*index]));
+            dependencies
+                .insert(key, needed.iter().filter(|other| *other != index).filter_map(key_of).collect());
+        }
+        dependencies
+    }
+
+    /// Lists the stacks that have a record. For a caller who may only start runs, the run has to find out.
+    async fn on_record(&self, meant: &Dependencies) -> Result<BTreeSet<RecordKey>> {
+        match self.client.stacks().await {
+            Err(error) if error.is(Code::AccessDenied) && NamedStacks::of(meant.keys()).region.is_some() => {
+                Ok(meant.keys().cloned().collect())
+            }
+            stacks => Ok(stacks?.into_iter().map(|stack| stack.key).collect()),
+        }
+    }
+
+    /// Says where else a stack is deployed that is missing in its region.
+    fn point_to_namesakes(&self, meant: &Dependencies, on_record: &BTreeSet<RecordKey>) {
+        for missing in meant.keys().filter(|key| !on_record.contains(key)) {
+            for other in namesakes(meant, on_record).filter(|other| other.stack == missing.stack) {
+                self.terminal.warn(&format!(
+                    "the app has `{}` in {}, so the one in {} is not meant; `--region` chooses the region of a stack that specifies none",
+                    missing.stack, missing.region, other.region
+                ));
+            }
+        }
+    }
+
+    /// Returns the runs that adopt the stacks, one for each region, and their app if they were found in one.
+    pub async fn in_cloudformation(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
+        let client = self.client;
+        let words = &self.config.stacks;
+        let are_plain = !words.is_empty() && words.iter().all(|word| is_plain(word));
+        let (app, assembly) = match self.app()? {
+            Err(_) if are_plain => return Ok((vec![self.as_named(words)], None)),
+            listed => listed?,
+        };
+
+        let Meaning { in_app: mut stacks, others } =
+            self.meaning(&assembly, &app.stacks, Wildcards::AlsoNames)?;
+        for name in &others {
+            if !is_plain(name) {
+                return Err(stack_not_found(&assembly, name).into());
+            }
+            let region = self.config.region.as_deref().unwrap_or(client.region.as_str());
+            stacks.entry(RecordKey::parse(name, region)?).or_default();
+        }
+
+        // A stack that is named has to exist, but an app may have others that were never deployed.
+        let optional: Vec<RecordKey> = if are_plain { Vec::new() } else { stacks.keys().cloned().collect() };
+        for key in optional {
+            if client.in_cloudformation(&key).await? == InCloudFormation::Nothing
+                && client.record(&key).await.is_err()
+            {
+                self.terminal.note(&format!("CloudFormation does not have {key}"));
+                stacks.remove(&key);
+            }
+        }
+        if stacks.is_empty() {
+            return Err(Error::of(Code::CannotAdopt, "CloudFormation has none of these stacks of the app")
+                .hint("`cdkdctl deploy` creates them"));
+        }
+        Ok((region_runs::split(stacks), Some(app)))
+    }
+}
+
+/// Whether a word can be the name of a stack in AWS.
+fn is_plain(word: &str) -> bool {
+    !is_pattern(word) && !word.contains('/')
+}
+
+/// Returns the stacks that are not meant, but have the name of one that is.
+fn namesakes<'k>(
+    meant: &Dependencies,
+    on_record: &'k BTreeSet<RecordKey>,
+) -> impl Iterator<Item = &'k RecordKey> {
+    on_record
+        .iter()
+        .filter(|other| !meant.contains_key(other) && meant.keys().any(|key| key.stack == other.stack))
+}
+
+/// Refuses names without a region that would also stand for other stacks than those that are meant.
+fn refuse_namesakes(
+    named: NamedStacks,
+    meant: &Dependencies,
+    on_record: &BTreeSet<RecordKey>,
+) -> Result<NamedStacks> {
+    match namesakes(meant, on_record).next() {
+        Some(other) if named.region.is_none() => {
+            let message = format!("these stacks may be in several regions, and {other} is not among them");
+            Err(Error::of(Code::AmbiguousStack, message)
+                .hint("run the command for each region, with `--region`"))
+        }
+        _ => Ok(named),
+    }
+}
+
+/// Adds the way to deployed stacks that is left if their app is missing or broken.
+fn needs_no_app(error: Error) -> Error {
+    let other_way = "the names that `cdkdctl status` lists need no app";
+    let hint =
+        error.hint.as_ref().map_or_else(|| other_way.to_owned(), |hint| format!("{hint}; {other_way}"));
+    error.hint(hint)
+}
+
+/// Reads the resources of those of some stacks that can be read.
+pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&str>) -> Vec<DeployedResource> {
+    let read = |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
+    let all: Vec<_> = stream::iter(stacks.iter().map(String::as_str)).map(read).buffered(8).collect().await;
+    all.into_iter().flatten().flatten().collect()
+}
+
+/// Replaces the construct paths among some names by the logical ids of their resources.
+pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
+    let logical_id =
+        |name: &String| match resources.iter().find(|resource| resource.path.as_ref() == Some(name)) {
+            Some(resource) => Ok(resource.address().logical_id().into()),
+            None if name.contains('/') => {
+                let error = Error::of(
+                    Code::InvalidInput,
+                    format!("no resource of these stacks has the construct path `{name}`"),
+                );
+                Err(error.hint("`cdkdctl resources STACK -v` lists the paths and the logical ids"))
+            }
+            None => Ok(name.clone()),
+        };
+    names.iter().map(logical_id).collect()
+}

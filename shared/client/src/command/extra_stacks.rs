@@ -1,0 +1,71 @@
+//! Warns before a deploy that takes stacks which `cdk deploy` would leave alone.
+
+use cdkd_core::assembly::choice::{Documents, chosen, with_dependencies};
+use cdkd_core::assembly::select::AppExport;
+use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::{self, AssemblyReader};
+
+use crate::patterns::{self, Indices, Wildcards};
+use crate::request::{Request, StackSelection, selection};
+use crate::terminal::Terminal;
+
+/// How many stacks a warning names.
+const LISTED: usize = 10;
+
+/// What is wrong with the request or the assembly is left to the run.
+pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) {
+    let Some(app) = &request.app else { return };
+    let Ok(selected) = selection(&request.input, &request.client) else { return };
+
+    let inspect = |assembly: &Assembly, documents: Documents<'_>| {
+        let taken = chosen(assembly, &selected, documents);
+        let extra = &taken - &of_cdk(assembly, &app.stacks, arguments);
+        if !extra.is_empty() {
+            terminal.warn(&format!(
+                "this deploys {}, which `cdk deploy` would leave alone",
+                names(assembly, &extra)
+            ));
+        }
+
+        let may_grow =
+            taken.len() < assembly.stacks.len() && !arguments.exclusively && !request.has_other_accounts();
+        if may_grow { expected_exports(selected.clone(), documents) } else { Vec::new() }
+    };
+
+    for AppExport { producer, name } in app.inspect(request.zip(), inspect).unwrap_or_default() {
+        if !request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some()) {
+            terminal.warn(&format!(
+                "unless the export `{name}` exists elsewhere, this also deploys {producer}, which `cdk deploy` would leave alone"
+            ));
+        }
+    }
+}
+
+/// Returns the stacks that CDK deploys, and those that are named by their names in AWS.
+fn of_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelection) -> Indices {
+    let named = if words.is_empty() {
+        let top_level = patterns::top_level(assembly);
+        if arguments.all || top_level.len() == 1 { top_level } else { Indices::new() }
+    } else {
+        patterns::matches(assembly, words, Wildcards::OnlyPaths).unwrap_or_default().stacks
+    };
+    if arguments.exclusively { named } else { with_dependencies(assembly, named) }
+}
+
+fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec<AppExport> {
+    AssemblyReader::read(request, documents)
+        .into_iter()
+        .flat_map(|selection| selection.expected_exports)
+        .collect()
+}
+
+fn names(assembly: &Assembly, stacks: &Indices) -> String {
+    let paths: Vec<&str> = patterns::at(assembly, stacks)
+        .take(LISTED)
+        .map(|stack| stack.artifact.display_name.as_str())
+        .collect();
+    match stacks.len() - paths.len() {
+        0 => paths.join(", "),
+        more => format!("{} and {more} more", paths.join(", ")),
+    }
+}

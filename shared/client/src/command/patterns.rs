@@ -1,0 +1,184 @@
+//! Finds the stacks of an app for the names and patterns of a command.
+//!
+//! A word means first what it means to the CDK CLI, which compares it with construct paths. Only if that finds nothing, it is compared
+//! with the names of the stacks in AWS.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::select::{find_stacks, stack_not_found, unambiguous_name};
+use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
+use globset::GlobBuilder;
+
+/// Indices in [`Assembly::stacks`].
+pub type Indices = BTreeSet<usize>;
+
+/// What a wildcard stands for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Wildcards {
+    /// As in CDK, so `*` leaves stages alone.
+    OnlyPaths,
+    AlsoNames,
+}
+
+#[derive(Default)]
+pub struct Matches {
+    pub stacks: Indices,
+    /// The words that stand for no stack of the app.
+    pub unknown: Vec<String>,
+}
+
+pub fn is_pattern(word: &str) -> bool {
+    word.contains(['*', '?', '[', '{']) || is_exclusion(word)
+}
+
+pub fn is_exclusion(word: &str) -> bool {
+    word.starts_with('!')
+}
+
+pub fn is_in_account(stack: &AssemblyStack, account: &str) -> bool {
+    stack.artifact.environment.account.as_ref().is_none_or(|own| own == account)
+}
+
+/// Returns the stacks that are in no stage.
+pub fn top_level(assembly: &Assembly) -> Indices {
+    indices(assembly, |stack| stack.folder.is_empty())
+}
+
+pub fn at<'a>(assembly: &'a Assembly, indices: &Indices) -> impl Iterator<Item = &'a AssemblyStack> {
+    indices.iter().filter_map(|index| assembly.stacks.get(*index))
+}
+
+fn indices(assembly: &Assembly, is_meant: impl Fn(&AssemblyStack) -> bool) -> Indices {
+    assembly.stacks.iter().enumerate().filter(|(_, stack)| is_meant(stack)).map(|(index, _)| index).collect()
+}
+
+fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
+    let glob = GlobBuilder::new(word).literal_separator(true).build().map(|glob| glob.compile_matcher());
+    let by_path = indices(assembly, |stack| {
+        let path = &stack.artifact.display_name;
+        path == word || glob.as_ref().is_ok_and(|glob| glob.is_match(path))
+    });
+
+    let may_be_name = wildcards == Wildcards::AlsoNames || !is_pattern(word);
+    if may_be_name && (by_path.is_empty() || word == "*") {
+        return find_stacks(assembly, word).into_iter().collect();
+    }
+    by_path
+}
+
+/// Returns the stacks that the words stand for. Exclusions alone start from all stacks, and so does an empty list.
+pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Matches> {
+    let (exclusions, inclusions): (Vec<_>, Vec<_>) = words.iter().partition(|word| is_exclusion(word));
+    let wildcards = if exclusions.is_empty() { wildcards } else { Wildcards::OnlyPaths };
+
+    let mut found = Matches::default();
+    if inclusions.is_empty() {
+        found.stacks.extend(0..assembly.stacks.len());
+    }
+    for word in inclusions {
+        let stacks = find(assembly, word, wildcards);
+        if stacks.is_empty() {
+            found.unknown.push(word.clone());
+        }
+        found.stacks.extend(stacks);
+    }
+
+    for exclusion in exclusions {
+        // An exclusion that is misunderstood would select what it was to protect.
+        let word = &exclusion[1..];
+        if word.contains(['(', '|', '!', '[']) || word.contains("..") || word.starts_with("./") {
+            return Err(Error::of(Code::InvalidInput, format!("cdkdctl does not understand `{exclusion}`"))
+                .hint("exclude each stack by a word of its own, such as `'!Canary' '!Dev/*'`"));
+        }
+        // For CDK, `Web/**` also matches `Web` itself.
+        for word in [word, word.trim_end_matches("/**")] {
+            found.stacks = &found.stacks - &find(assembly, word, wildcards);
+        }
+    }
+    Ok(found)
+}
+
+/// Does the same as [`matches`], and fails unless each word stands for a stack.
+pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Indices> {
+    let found = matches(assembly, words, wildcards)?;
+    match found.unknown.first() {
+        Some(word) => Err(stack_not_found(assembly, word).into()),
+        None => Ok(found.stacks),
+    }
+}
+
+/// Returns what the input of a deploy needs to select these stacks. A word stays if the run understands it in the same way.
+pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
+    let name = |stack| unambiguous_name(assembly, stack);
+
+    if words.iter().any(|word| is_exclusion(word)) {
+        let selected = select(assembly, words, Wildcards::OnlyPaths)?;
+        // Another account is reached only by a word that says more than "all".
+        let names_stacks =
+            words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
+        let stacks = at(assembly, &selected).filter(|stack| names_stacks || is_in_account(stack, account));
+
+        let names: Vec<String> = stacks.map(name).collect();
+        return if names.is_empty() {
+            Err(stack_not_found(assembly, &words.join(" ")).into())
+        } else {
+            Ok(names)
+        };
+    }
+
+    let mut names = Vec::new();
+    for word in words {
+        let meant = find(assembly, word, Wildcards::AlsoNames);
+        if meant.iter().eq(&find_stacks(assembly, word)) {
+            names.push(word.clone());
+        } else {
+            names.extend(at(assembly, &meant).map(name));
+        }
+    }
+    Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_word_means_first_what_it_means_to_cdk() {
+        let stack = |(path, name): (&str, &str)| {
+            let properties = json!({ "templateFile": "t.json", "stackName": name });
+            let artifact = json!({ "type": "aws:cloudformation:stack", "displayName": path, "properties": properties,
+                "environment": "aws://unknown-account/unknown-region" });
+            (path.replace('/', ""), artifact)
+        };
+        let stacks = [("Web", "Web"), ("Europe", "Web"), ("DevTools", "tools"), ("Dev/Api", "Dev-Api")];
+        let manifest =
+            json!({ "version": "36.0.0", "artifacts": stacks.into_iter().map(stack).collect::<Value>() });
+        let assembly = crate::app::read_stacks(|_| Ok(Some(manifest.to_string().into_bytes()))).unwrap();
+
+        let table = [
+            ("Web", "/Web"),
+            ("tools Dev/* * Missing", "tools Dev/* * Missing"),
+            ("Dev*", "DevTools"),
+            ("Dev-*", "Dev-*"),
+            ("!Web", "Europe DevTools Dev/Api"),
+            ("* !Web !tools", "Europe"),
+            ("!{Web,Europe}", "DevTools Dev/Api"),
+            ("!(Web|Europe)", "InvalidInput"),
+            ("!**", "StackNotFound"),
+        ];
+        for (line, expected) in table {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let found = for_input(&assembly, &words, "123456789012");
+            assert_eq!(
+                found.map_or_else(|error| error.code.clone(), |names| names.join(" ")),
+                expected,
+                "{line}"
+            );
+        }
+        assert_eq!(find_stacks(&assembly, "/Web"), [0]);
+    }
+}

@@ -1,0 +1,111 @@
+//! What the CDK CLI has added to the environment of an app, in a form that may be stored.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::recorder::Variables;
+
+const CONTEXT: &str = "CDK_CONTEXT_JSON";
+/// The shell or the system sets these for each process.
+const OF_PROCESS: [&str; 5] = ["_", "OLDPWD", "PWD", "SHLVL", "__CF_USER_TEXT_ENCODING"];
+
+/// Whether the CLI or its launcher is known to set such a variable. Any other may be a credential, or name a temporary file.
+pub fn is_recordable(name: &str) -> bool {
+    name.starts_with("CDK_")
+        || name.starts_with("JSII_")
+        || ["FORCE_COLOR", "NODE_PATH", "PATH", "PYTHONIOENCODING"].contains(&name)
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Environment {
+    variables: Variables,
+    /// The variables that begin with the folder of the assembly, without that.
+    in_assembly: Variables,
+    /// The values of `--context` are left out, because they may be secrets.
+    context: Map<String, Value>,
+}
+
+impl Environment {
+    /// Compares the variables of the CLI with those of the app. `arguments` are the values of `--context`. Returns `None` unless
+    /// [`Self::restore`] gives the same again.
+    pub fn record(
+        of_cli: &Variables,
+        mut added: Variables,
+        assembly: &str,
+        arguments: &[String],
+    ) -> Option<Self> {
+        added.retain(|name, value| of_cli.get(name) != Some(value) && !OF_PROCESS.contains(&name.as_str()));
+        if !added.keys().all(|name| is_recordable(name)) {
+            return None;
+        }
+
+        let mut recorded =
+            Self { context: serde_json::from_str(added.get(CONTEXT)?).ok()?, ..Self::default() };
+        for key in assignments(arguments).into_keys() {
+            *recorded.context.get_mut(key)? = Value::Null;
+        }
+        for (name, value) in added.iter().filter(|(name, _)| *name != CONTEXT) {
+            match value.strip_prefix(assembly) {
+                Some(rest) => recorded.in_assembly.insert(name.clone(), rest.to_owned()),
+                None => recorded.variables.insert(name.clone(), value.clone()),
+            };
+        }
+        (recorded.restore(assembly, arguments) == added).then_some(recorded)
+    }
+
+    /// Returns the variables that the CLI would add.
+    pub fn restore(&self, assembly: &str, arguments: &[String]) -> Variables {
+        let mut context = self.context.clone();
+        for (key, value) in assignments(arguments) {
+            context.insert(key.to_owned(), value.into());
+        }
+
+        let mut variables = self.variables.clone();
+        variables.insert(CONTEXT.to_owned(), Value::Object(context).to_string());
+        variables
+            .extend(self.in_assembly.iter().map(|(name, rest)| (name.clone(), format!("{assembly}{rest}"))));
+        variables
+    }
+}
+
+fn assignments(arguments: &[String]) -> BTreeMap<&str, &str> {
+    arguments.iter().filter_map(|argument| argument.split_once('=')).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn variables(text: &str) -> Variables {
+        text.split(' ')
+            .map(|pair| pair.split_once('=').unwrap())
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect()
+    }
+
+    #[test]
+    fn only_what_the_cli_has_added_is_kept_and_no_secret() {
+        let inherited = "AWS_SECRET_ACCESS_KEY=hunter1 CDK_PASSWORD=hunter2";
+        let context = r#"CDK_CONTEXT_JSON={"token":"hunter3","size":1.5}"#;
+        let arguments = ["token=hunter3".to_owned()];
+        let record = |more: &str| {
+            let of_app = variables(&format!("{inherited} {context} CDK_OUTDIR=/one {more}"));
+            Environment::record(&variables(inherited), of_app, "/one", &arguments)
+        };
+
+        let recorded = record("PWD=/app").unwrap();
+        assert!(!serde_json::to_string(&recorded).unwrap().contains("hunter"));
+        assert_eq!(recorded.restore("/two", &arguments), variables(&format!("{context} CDK_OUTDIR=/two")));
+
+        for more in [
+            "AWS_SESSION_TOKEN=new",
+            "CONTEXT_OVERFLOW_LOCATION_ENV=/tmp/c",
+            r#"CDK_CONTEXT_JSON={"token":1}"#,
+        ] {
+            assert!(record(more).is_none(), "{more}");
+        }
+    }
+}

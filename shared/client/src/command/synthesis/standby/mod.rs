@@ -1,0 +1,132 @@
+//! Starts the next synthesis while the user of `watch` is still typing.
+//!
+//! The real command of the app starts with a script that loads the libraries, and then pauses before the first module of the user.
+//! After that, only the app itself is left to run. `docs/internals/decisions/synthesis-starts-before-the-save.md` has the reasons.
+
+mod process;
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use cdkd_client::Result;
+use cdkd_core::digest::Digest;
+
+use self::process::{PausedSynthesis, Preload};
+use super::app_command::AppCommand;
+use super::cli::CliCommand;
+use super::recording::{CacheEntry, Recording};
+use super::type_check::TypeCheck;
+use super::{Runner, inputs, installed};
+
+#[derive(Default)]
+pub struct Standby(RefCell<State>);
+
+#[derive(Default)]
+struct State {
+    /// The next synthesis will most likely have the arguments of the last one, and use the same files of CDK.
+    last_command: Option<CliCommand>,
+    last_modules: Vec<PathBuf>,
+    prepared: Option<Prepared>,
+}
+
+struct Prepared {
+    synthesis: PausedSynthesis,
+    type_check: Option<TypeCheck>,
+    inputs: Digest,
+    /// The environment of the app, unless the CLI has started it.
+    recording: Option<Recording>,
+}
+
+impl Standby {
+    /// Starts the next synthesis, if the app has a command for which that is safe.
+    pub fn prepare(&self, runner: &Runner<'_>) {
+        let mut state = self.0.borrow_mut();
+        state.prepared = None;
+        state.prepared = state.start(runner);
+    }
+
+    /// Finishes the prepared synthesis. Returns `None` if there is none that fits.
+    pub fn synthesize(&self, runner: &Runner<'_>, command: &CliCommand) -> Option<Result<()>> {
+        let mut state = self.0.borrow_mut();
+        let is_same_command = state.last_command.replace(command.clone()).as_ref() == Some(command);
+        let mut prepared = state.prepared.take()?;
+        if !is_same_command || inputs::digest(runner.app)? != prepared.inputs {
+            return None;
+        }
+
+        let outcome = match prepared.recording.take() {
+            // The sign-in runs beside the app.
+            Some(recording) => {
+                let outcome = runner.in_place_of_cli(&recording, command, || prepared.finish())?;
+                runner.has_account_of(&recording).then_some(outcome)?
+            }
+            None => prepared.finish()?,
+        };
+        if outcome.is_ok() {
+            state.last_modules = prepared.synthesis.used_modules().unwrap_or_default();
+        }
+        Some(outcome)
+    }
+}
+
+impl State {
+    fn start(&self, runner: &Runner<'_>) -> Option<Prepared> {
+        let Runner { app, config, .. } = *runner;
+        let synth = self.last_command.as_ref()?;
+        // With `--verbose`, CDK prints more than a pipe holds, and would block before it starts the app.
+        if cfg!(not(unix)) || config.verbose || inputs::runs_user_code_early(app, config) {
+            return None;
+        }
+
+        let command = AppCommand::parse(&app.command()?)?;
+        let folder = app.source.as_ref()?.canonicalize().ok()?;
+        let entry = folder.join(&command.entry).canonicalize().ok()?;
+        installed(entry.parent()?, "aws-cdk-lib")?;
+
+        let inputs = inputs::digest(app)?;
+        let type_check = match &command.tsc {
+            Some(flags) => Some(TypeCheck::find(&folder, flags.clone())?),
+            None => None,
+        };
+        let recording = CacheEntry::find(app, synth, config).and_then(|entry| entry.read());
+        let recording = recording.filter(|recording| runner.has_account_of(recording));
+
+        let preload = Preload {
+            parent: std::process::id(),
+            entry: &entry,
+            modules: &self.last_modules,
+            has_cli: recording.is_none(),
+        };
+        let synthesis = PausedSynthesis::start(&command, &preload, |line| {
+            let mut command = match &recording {
+                Some(recording) => runner.shell(line, recording)?,
+                None => synth.build(app, Some(line), config).ok()?,
+            };
+            command.stdin(Stdio::null());
+            Some(command)
+        })?;
+        Some(Prepared { synthesis, type_check, inputs, recording })
+    }
+}
+
+impl Prepared {
+    fn finish(&mut self) -> Option<Result<()>> {
+        let (before, beside) = match &self.type_check {
+            Some(check) if check.runs_first => (Some(check), None),
+            check => (None, check.as_ref()),
+        };
+        if let Some(Err(error)) = before.map(TypeCheck::run) {
+            return Some(Err(error));
+        }
+
+        self.synthesis.resume().ok()?;
+        if let Some(Err(error)) = beside.map(TypeCheck::run) {
+            // What the app says would bury the type error. It still has to end before another one writes to its folder.
+            self.synthesis.silence();
+            self.synthesis.wait();
+            return Some(Err(error));
+        }
+        self.synthesis.wait()
+    }
+}
