@@ -137,6 +137,8 @@ enum Deploys {
     Watch,
     /// The same for an app that `ts-node` runs, without CDK beside it
     TsNode,
+    /// The same for `deploy` and an app in Python
+    Python,
     /// From the failure of a deploy until the old code is live
     Undo,
     /// From `cdkdctl cancel` until the old code is live
@@ -169,6 +171,7 @@ fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String>
         Deploys::Everyday => everyday::measure(),
         Deploys::Watch => watch::with_tsx(),
         Deploys::TsNode => watch::with_ts_node(),
+        Deploys::Python => watch::with_python(),
         Deploys::Undo => undo::measure(),
         Deploys::Cancel => cancel::measure(),
         Deploys::Requests => requests::measure(against),

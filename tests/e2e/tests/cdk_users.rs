@@ -11,6 +11,7 @@ use cdkd_e2e::{App, QUEUE, Stack, producer, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
+use crate::approval::on_terminal;
 use crate::command::{Said, folder, run, text};
 
 /// Stands for the command line tool of CDK, which is slow. It copies an assembly to the folder that it is told.
@@ -136,4 +137,54 @@ fn flags_and_settings_reach_the_input_also_for_a_synthesized_app() {
     let input: Value = serde_json::from_str(command.rsplit('\'').nth(1).unwrap()).unwrap();
     assert_eq!(input["options"], json!({ "cfnFallback": false, "useCdkBootstrapAssets": true }));
     assert_eq!(input["notificationArns"], json!([topic]));
+}
+
+#[test]
+fn a_script_imports_without_an_approval_and_a_quiet_diff_shows_only_changes() {
+    let world = world();
+    let api = world.aws.api();
+    let made = api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "scripted" })).unwrap();
+    let queue = json!({ "Q": { "Type": QUEUE, "Properties": { "QueueName": "scripted" } } });
+    let app = App::from([Stack::with("Scripted", &queue), producer("Pending", &[])])
+        .manifest(|manifest| manifest["artifacts"]["Scripted"]["dependencies"] = json!(["Pending"]));
+    let app = folder(&world, "scripted", &app);
+    let mapping = app.with_file_name("scripted.json");
+    fs::write(&mapping, json!({ "Q": { "QueueUrl": made["QueueUrl"] } }).to_string()).unwrap();
+
+    run(api, &["import", text(&app), "Scripted", "-m", text(&mapping)]).shows("1 adopted");
+    world.check_not_on_record("Pending");
+
+    run(api, &["deploy", text(&app), "Scripted", "-e"]).shows("");
+    assert!(!run(api, &["diff", text(&app), "--quiet"]).shows("Pending").contains("Scripted"));
+    assert_eq!(run(api, &["diff", text(&app), "Scripted", "-e", "--quiet"]).shows(""), "");
+
+    let url = made["QueueUrl"].as_str().unwrap();
+    assert!(!on_terminal(&world, &["destroy", "Scripted", "--ci"], "n\n").0 && world.queue_lives(url));
+    assert!(on_terminal(&world, &["destroy", "Scripted", "--ci"], "y\n").0 && !world.queue_lives(url));
+}
+
+#[test]
+fn a_name_is_that_of_a_stack_in_aws_if_the_app_lacks_it_or_cannot_run() {
+    let world = world();
+    let with_queue = |name| Stack::with(name, &json!({ "Q": { "Type": QUEUE } }));
+    world.deploy(["NamedMain", "NamedFormer", "NamedPreview"].map(with_queue));
+    let app = App::from(with_queue("NamedPreview"))
+        .manifest(|manifest| manifest["artifacts"]["NamedPreview"]["displayName"] = json!("NamedMain"));
+    let home = folder(&world, "named/synthesized", &app).parent().unwrap().to_owned();
+    fs::write(home.join("cdk.json"), "{}").unwrap();
+    install_cdk(&home);
+    let run =
+        |line: &str| Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')));
+
+    for line in ["history", "resources", "uses", "unlock", "release --dry-run"] {
+        run(&format!("{line} NamedMain")).shows("NamedPreview");
+    }
+    run("destroy -f NamedMain NamedFormer").shows("destroyed");
+    assert_eq!(["NamedMain", "NamedFormer", "NamedPreview"].map(|name| world.queues(name)), [1, 0, 0]);
+    run("destroy -f NamedMain").shows("nothing to destroy");
+
+    fs::remove_dir_all(home.join("synthesized")).unwrap();
+    run("destroy -f NamedMain -c preview=7").refuses("SynthesisFailed");
+    assert!(run("destroy -f NamedMain").progress.contains("warning: the app cannot run"));
+    assert_eq!(world.queues("NamedMain"), 0);
 }

@@ -1,4 +1,4 @@
-//! `cdkdctl` starts the real `cdk synth` before the save or beside `tsc`, and gets what a later one would have written.
+//! `cdkdctl` starts the app before the save or beside `tsc`, and gets what `cdk synth` would have written.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
@@ -77,7 +77,7 @@ fn remove_stack_traces(value: &mut Value) {
 }
 
 /// Reads all files of an assembly, without stack traces and without CDK's measurements of its own time.
-fn read_assembly(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn read_assembly(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -96,7 +96,7 @@ fn read_assembly(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_deploy_gets_the_assembly_of_cdk_synth_and_a_type_error_leaves_it_alone() {
+fn a_deploy_gets_the_assembly_of_cdk_synth_and_a_type_error_leaves_none() {
     let world = world_with_assets();
     let app = InitApp::create(&world.aws, "Typed", Runner::Tsx).unwrap();
     let assembly = app.folder.join("cdk.out");
@@ -105,17 +105,19 @@ fn a_deploy_gets_the_assembly_of_cdk_synth_and_a_type_error_leaves_it_alone() {
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
 
-    let (is_deployed, said) = deploy();
-    assert!(is_deployed && said.contains("a prepared process") && !said.contains("a cold process"), "{said}");
+    for has_cli in [true, false] {
+        let (is_deployed, said) = deploy();
+        assert!(is_deployed && said.contains("Successfully synthesized") == has_cli, "{said}");
+    }
     assert_eq!(app.live().unwrap(), json!([0, 0]));
     let deployed = read_assembly(&assembly);
 
     app.save("lib/greeting.ts", "export const GREETING = '2';\nexport const COUNT: number = 'none';\n")
         .unwrap();
     let (is_deployed, said) = deploy();
-    assert!(!is_deployed && said.contains("TS2322") && !said.contains("the app runs"), "{said}");
+    assert!(!is_deployed && said.contains("TS2322"), "{said}");
     assert_eq!(app.live().unwrap(), json!([0, 0]));
-    assert!(read_assembly(&assembly) == deployed);
+    assert!(!assembly.join("manifest.json").exists());
 
     app.save_greeting(0).unwrap();
     fs::remove_dir_all(&assembly).unwrap();

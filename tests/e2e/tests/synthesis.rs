@@ -48,6 +48,7 @@ impl<'w> Project<'w> {
             .env("PATH", format!("{}:{path}", workspace::node_folder().unwrap().display()))
             .env("AWS_ENDPOINT_URL", self.world.aws.fault_proxy().url())
             .env("NODE_PATH", workspace::npm_packages().unwrap())
+            .env("XDG_CACHE_HOME", self.folder.join("cache"))
             .env("CDK_HOME", self.folder.join("home"))
             .envs(
                 ["AWS_EC2_METADATA_DISABLED", "CDK_DISABLE_CLI_TELEMETRY", "CDK_DISABLE_VERSION_CHECK"]

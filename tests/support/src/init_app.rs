@@ -17,13 +17,15 @@ type Result<T> = std::result::Result<T, String>;
 /// How long a test waits for a synthesis and a deploy on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(10);
 
-/// What runs the TypeScript of an app.
+/// What runs an app.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Runner {
     /// This is what `cdk init` chooses.
     Tsx,
     /// This is what it chose in earlier versions.
     TsNode,
+    /// The same stacks are written in Python.
+    Python,
 }
 
 pub struct InitApp<'a> {
@@ -43,7 +45,7 @@ impl<'a> InitApp<'a> {
             fs::create_dir_all(folder).map_err(|error| error.to_string())?;
         }
         let packages = workspace::npm_packages_of(match runner {
-            Runner::Tsx => "tests/typescript/tsx",
+            Runner::Tsx | Runner::Python => "tests/typescript/tsx",
             Runner::TsNode => "tests/typescript/ts-node",
         })?;
         let mut init = app.command(&packages.join(".bin/cdk"))?;
@@ -54,6 +56,11 @@ impl<'a> InitApp<'a> {
             app.change_settings(|settings| {
                 settings["app"] = json!("npx ts-node --prefer-ts-exts bin/shop.ts");
             })?;
+        }
+        if runner == Runner::Python {
+            let command = format!("{} app.py", python_with_cdk()?.display());
+            app.change_settings(|settings| settings["app"] = json!(command))?;
+            app.save("app.py", include_str!("../../bench/shop.py"))?;
         }
         app.save("bin/shop.ts", include_str!("../../typescript/shop.ts"))?;
         app.save_code(0)?;
@@ -129,7 +136,7 @@ impl<'a> InitApp<'a> {
             .env("TMPDIR", &self.temporary)
             .env("CDK_NOTICES", "false")
             .env("npm_config_update_notifier", "false");
-        command.env_remove("NODE_OPTIONS");
+        command.env_remove("NODE_OPTIONS").env_remove("XDG_CACHE_HOME");
         for name in [
             "AWS_EC2_METADATA_DISABLED",
             "CDK_DISABLE_CLI_TELEMETRY",
@@ -169,8 +176,18 @@ impl<'a> InitApp<'a> {
     }
 }
 
-/// Whether a folder is that of a paused synthesis. One that has started beside `tsc` never waits for a save, and neither does that
-/// of a command which was killed.
+/// Installs CDK into a Python environment of its own, and returns its interpreter.
+fn python_with_cdk() -> Result<PathBuf> {
+    let environment = workspace::target().join("python-cdk");
+    let python = environment.join("bin/python");
+    if !python.exists() {
+        workspace::run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
+    }
+    workspace::run(Command::new(&python).args(["-m", "pip", "install", "--quiet", "aws-cdk-lib==2.276.0"]))?;
+    Ok(python)
+}
+
+/// Whether a folder is that of a paused synthesis. That of a command which was killed waits for no save.
 fn waits_for_a_save(folder: &Path) -> bool {
     let settings = fs::read(folder.join("settings.json")).unwrap_or_default();
     let Ok(settings) = serde_json::from_slice::<Value>(&settings) else { return false };

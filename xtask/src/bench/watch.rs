@@ -15,7 +15,7 @@ const RUNS: u32 = 3;
 /// What `cdkdctl watch` prints after each deploy.
 const IDLE: &str = "Ctrl-C ends it";
 /// How much of a synthesis `cdkdctl deploy` may need beside the deploy of an assembly, if the command of the app begins with `tsc`.
-const SHARE_OF_DEPLOY: f64 = 0.7;
+const SHARE_OF_DEPLOY: f64 = 0.6;
 /// The seconds that a terminal may add if there is nothing to ask.
 const OF_TERMINAL: f64 = 0.2;
 
@@ -29,8 +29,8 @@ pub fn with_tsx() -> Result<Vec<Row>, String> {
     let mut rows = with_tsx.rows("tsx", Some(SHARE_OF_DEPLOY), 0.4);
     rows.extend([
         Row::new("  cdk deploy --hotswap in the folder of the app", of_cdk.hotswap, "s"),
-        Row::new("  cdkdctl deploy compared with that", with_tsx.deploy_of_app / of_cdk.hotswap, "times")
-            .below(0.65),
+        Row::new("  cdkdctl deploy compared with that", with_tsx.deploys.of_app / of_cdk.hotswap, "times")
+            .below(0.6),
         Row::new("  cdk watch, new code", of_cdk.watch, "s"),
         Row::new("  cdkdctl watch compared with that", with_tsx.new_code / of_cdk.watch, "times").below(0.6),
     ]);
@@ -42,6 +42,12 @@ pub fn with_ts_node() -> Result<Vec<Row>, String> {
     let aws = installation()?;
     let app = deployed_app(&aws, "TsNode", Runner::TsNode)?;
     Ok(Times::measure(&app)?.rows("ts-node", None, 0.5))
+}
+
+pub fn with_python() -> Result<Vec<Row>, String> {
+    let aws = installation()?;
+    let app = deployed_app(&aws, "Python", Runner::Python)?;
+    Ok(Deploys::measure(&app)?.rows("Python", None))
 }
 
 fn installation() -> Result<LocalAws, String> {
@@ -65,15 +71,13 @@ fn seconds(command: &mut Command) -> Result<f64, String> {
 }
 
 /// The medians, in seconds.
-struct Times {
+struct Deploys {
     synthesis: f64,
-    deploy_of_assembly: f64,
-    deploy_of_app: f64,
-    new_code: f64,
-    new_stack: f64,
+    of_assembly: f64,
+    of_app: f64,
 }
 
-impl Times {
+impl Deploys {
     fn measure(app: &InitApp<'_>) -> Result<Self, String> {
         let mut syntheses = Vec::new();
         let mut of_assembly = Vec::new();
@@ -85,6 +89,34 @@ impl Times {
             app.save_code(200 + run)?;
             of_app.push(seconds(app.cdkdctl()?.args(["deploy", "--quiet"]))?);
         }
+        Ok(Self { synthesis: median(syntheses), of_assembly: median(of_assembly), of_app: median(of_app) })
+    }
+
+    /// Returns how much of a synthesis a command needs beside the deploy of an assembly.
+    fn share(&self, seconds: f64) -> Row {
+        Row::new("    its share of a synthesis", (seconds - self.of_assembly) / self.synthesis, "times")
+    }
+
+    fn rows(&self, runner: &str, bound: Option<f64>) -> Vec<Row> {
+        vec![
+            Row::new(format!("cdk synth with {runner}"), self.synthesis, "s"),
+            Row::new("  the deploy of its assembly", self.of_assembly, "s"),
+            Row::new("  cdkdctl deploy in the folder of the app", self.of_app, "s"),
+            Row { bound, ..self.share(self.of_app) },
+        ]
+    }
+}
+
+/// The same with the saves of `watch`.
+struct Times {
+    deploys: Deploys,
+    new_code: f64,
+    new_stack: f64,
+}
+
+impl Times {
+    fn measure(app: &InitApp<'_>) -> Result<Self, String> {
+        let deploys = Deploys::measure(app)?;
 
         let mut watching = app.start(app.cdkdctl()?.args(["watch", "--yes"]))?;
         let mut new_code = Vec::new();
@@ -100,35 +132,19 @@ impl Times {
         }
         watching.interrupt()?;
 
-        Ok(Self {
-            synthesis: median(syntheses),
-            deploy_of_assembly: median(of_assembly),
-            deploy_of_app: median(of_app),
-            new_code: median(new_code),
-            new_stack: median(new_stack),
-        })
+        Ok(Self { deploys, new_code: median(new_code), new_stack: median(new_stack) })
     }
 
     /// The bounds say how much of a synthesis `deploy` and `watch` may need beside the deploy of an assembly.
     fn rows(&self, runner: &str, bound_of_deploy: Option<f64>, bound_of_watch: f64) -> Vec<Row> {
-        let share = |seconds: f64| {
-            Row::new(
-                "    its share of a synthesis",
-                (seconds - self.deploy_of_assembly) / self.synthesis,
-                "times",
-            )
-        };
-
-        vec![
-            Row::new(format!("cdk synth with {runner}"), self.synthesis, "s"),
-            Row::new("  the deploy of its assembly", self.deploy_of_assembly, "s"),
-            Row::new("  cdkdctl deploy in the folder of the app", self.deploy_of_app, "s"),
-            Row { bound: bound_of_deploy, ..share(self.deploy_of_app) },
+        let mut rows = self.deploys.rows(runner, bound_of_deploy);
+        rows.extend([
             Row::new("  cdkdctl watch, new code", self.new_code, "s"),
-            share(self.new_code).below(bound_of_watch),
+            self.deploys.share(self.new_code).below(bound_of_watch),
             Row::new("  cdkdctl watch, a changed stack", self.new_stack, "s"),
-            share(self.new_stack).below(bound_of_watch),
-        ]
+            self.deploys.share(self.new_stack).below(bound_of_watch),
+        ]);
+        rows
     }
 }
 
