@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn the_tables_name_only_options_that_exist() {
-        let root = crate::command();
+        let root = arrange(crate::config::definition());
         let exists = |command: &str, long: &str| {
             root.find_subcommand(command)
                 .unwrap()
