@@ -3,7 +3,7 @@
 const cdk = require("aws-cdk-lib/core");
 
 const { REVISION, SHAPE, STACK_NAME, PINNED_ACCOUNT, PINNED_REGION, WARNING, WITHOUT_QUEUE } = process.env;
-const app = new cdk.App();
+const app = new cdk.App({ outdir: process.env.OUTDIR });
 
 function stack(scope, id, props, description = "none") {
   // This synthesizer needs no `cdk bootstrap`.

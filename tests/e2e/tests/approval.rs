@@ -171,7 +171,7 @@ fn p34_a_terminal_asks_and_a_pipeline_is_refused() {
 
     let (succeeded, screen) = on_terminal(&world, &["destroy", "Asked"], "n\n");
     assert!(screen.contains("AWS::SQS::Queue ! holds data") && screen.contains("Cancelled."), "{screen}");
-    assert!(succeeded && world.queues("Asked") == 1, "{screen}");
+    assert!(!succeeded && world.queues("Asked") == 1, "{screen}");
 }
 
 fn count_executions(world: &World, machine: &str) -> usize {

@@ -220,7 +220,8 @@ fn the_profile_of_the_app_wins_over_the_environment() {
     assert!(said.contains("cdk synth --quiet --profile other"), "{said}");
     let in_london = |arguments: &[&str]| Said::of(command("app", arguments).env("AWS_REGION", "eu-west-2"));
     let said = in_london(&["status", "--print"]).progress;
-    assert_eq!(said, format!("account {account}, region eu-west-2, profile sandbox\n"));
+    let origin = "the profile sandbox comes from `profile` in cdk.json";
+assert_eq!(said, format!("{origin}\naccount {account}, region eu-west-2, profile sandbox\n"));
     in_london(&["status", "--profile", ""]).refuses(&format!("account {OTHER}, region eu-west-2\n"));
 
     for (settings, error) in [

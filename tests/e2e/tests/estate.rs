@@ -109,7 +109,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     let planner = api.of_user("planner", &planners).unwrap();
     let file = world.aws.folder().join("plan.id");
     let plan = command(&planner, "plan", "one", &["--id-file", text(&file), "-p", "AppWeb:Note=web"])
-        .shows("3 of 4 stacks change");
+        .shows("3 of 3 stacks change");
     assert!(
         plan.contains(&format!("AppJobs ({JOBS}, us-east-1)")) && plan.contains("`Data` is included"),
         "{plan}"
@@ -123,7 +123,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
 
     run(api, &["deploy", "--plan", id.trim()]).shows(&format!("AppWeb {WEB} us-east-1: deployed"));
     assert_eq!(both(), ["one", "one"]);
-    command(api, "plan", "one", &["--fail"]).shows("Nothing to change in 4 stacks");
+    command(api, "plan", "one", &["--fail"]).shows("Nothing to change in 3 stacks");
 
     world.fail(QUEUE, "CREATE", "two");
     api.set_service_calls(false).unwrap();

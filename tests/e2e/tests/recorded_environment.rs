@@ -131,8 +131,11 @@ fn lookups_errors_builds_and_plugins_are_left_to_the_cli() {
     project.check(&["direct cli cli", "cli", "direct"]);
 
     project.app.save("plugin.js", "module.exports = { version: '1' };").unwrap();
-    for setting in [r#""build": "true""#, r#""plugin": ["./plugin.js"]"#] {
-        project.app.save("cdk.json", &format!(r#"{{"app": "node app.js", {setting}}}"#)).unwrap();
+    for mut settings in
+        [json!({ "build": "true" }), json!({ "plugin": [project.app.folder.join("plugin.js")] })]
+    {
+        settings["app"] = json!("node app.js");
+        project.app.save("cdk.json", &settings.to_string()).unwrap();
         project.check(&["cli", "cli"]);
     }
 }

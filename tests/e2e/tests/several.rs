@@ -231,7 +231,7 @@ fn e12_a_chain_goes_up_and_down_in_one_run() {
     assert_eq!(value, world.physical_id("ChainB", "Link1234EF21"));
     settled(&world, &["ChainA", "ChainB", "ChainC"]);
     let run = sample(&world, "references", "cdk.out", json!({ "stacks": ["ChainC", "ChainA"] }));
-    assert_eq!(run.outcomes(), ["ChainA unchanged", "ChainB unchanged", "ChainC unchanged"]);
+    assert_eq!(run.outcomes(), ["ChainA unchanged", "ChainC unchanged"]);
     let cause = world.try_destroy(&["ChainA", "ChainB"]).refused("StackHasActiveImportsError");
     says(&cause, &["ChainC (us-east-1) imports `chain-b`"]);
     let run = world.destroy_all(&["ChainA", "ChainB", "ChainC"]);

@@ -54,7 +54,9 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
 pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
     if !config.quiet {
         let profile = config.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
-        terminal.announce(&format!("account {}, region {}{profile}", client.account, client.region));
+        let other = config.region.as_ref().filter(|region| *region != client.region.as_str());
+        let stacks = other.map(|region| format!(", stacks in {region}")).unwrap_or_default();
+        terminal.announce(&format!("account {}, region {}{profile}{stacks}", client.account, client.region));
     }
 }
 

@@ -234,7 +234,7 @@ fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
     let here = |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
     let mut input = whole.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
-    input.options.exclusively = true;
+    input.options.exclusively = !run.adds_exporters;
     here(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {
         here(resources);

@@ -161,11 +161,24 @@ impl App {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));
 
+        let run = |app: &Self| {
+            Runner { app, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
+        };
+        let in_own_folder = self.clone();
+        let before = self.synthesized_at();
+
         // Such an assembly cannot be deployed, so it must not take the place of one that can.
         let folder =
             TempDir::with_prefix("cdkd-list-").map_err(|error| unusable(&env::temp_dir(), &error))?;
         self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
-        Runner { app: self, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
+        let listed = run(self);
+
+        // An app with a fixed `outdir` takes no other folder.
+        if listed.is_err() && in_own_folder.synthesized_at() != before {
+            *self = in_own_folder;
+            return run(self);
+        }
+        listed
     }
 
     /// Returns when the manifest of the assembly was written.

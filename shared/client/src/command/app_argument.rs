@@ -66,19 +66,22 @@ fn names_app(word: &str, config: &Config) -> Result<bool> {
         return Ok(is_app(path) || is_assembly(path));
     }
     if is_app(path) {
-        return Ok(!is_stack_of_this_app(word, config));
+        return Ok(!is_stack_of_this_app(word, config)?);
     }
 
     // Web apps and browser extensions have a file of this name too.
     Ok(read_json(&path.join("manifest.json")).is_ok_and(|manifest| manifest["artifacts"].is_object()))
 }
 
-fn is_stack_of_this_app(name: &str, config: &Config) -> bool {
+fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
     let stacks = App::find(None, &[], &config.app_options).and_then(|mut app| {
         app.list(None, config, &Terminal::new(config))?;
         app.all_stacks()
     });
-    stacks.is_ok_and(|assembly| !find_stacks(&assembly, name).is_empty())
+    let stacks = stacks.map_err(|error| {
+        error.hint(format!("`{name}` may be a stack of this app; write `./{name}` for the folder"))
+    })?;
+    Ok(!find_stacks(&stacks, name).is_empty())
 }
 
 pub fn is_assembly(path: &Path) -> bool {

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
+use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found, unambiguous_name};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
-use globset::GlobBuilder;
+use globset::{GlobBuilder, GlobMatcher};
 
 /// Indices in [`Assembly::stacks`].
 pub type Indices = BTreeSet<usize>;
@@ -54,11 +55,26 @@ fn indices(assembly: &Assembly, is_meant: impl Fn(&AssemblyStack) -> bool) -> In
     assembly.stacks.iter().enumerate().filter(|(_, stack)| is_meant(stack)).map(|(index, _)| index).collect()
 }
 
+/// Returns `None` unless a pattern has only such signs as CDK is known to read in the same way.
+fn glob(word: &str) -> Option<GlobMatcher> {
+    let has_known_signs = word.chars().all(|letter| letter.is_alphanumeric() || "-_/*?{,}".contains(letter));
+    let are_lists = word
+        .split('{')
+        .skip(1)
+        .all(|rest| rest.split_once('}').is_some_and(|(items, _)| items.contains(',')));
+    if !has_known_signs || !are_lists {
+        return None;
+    }
+    Some(
+        GlobBuilder::new(word).literal_separator(true).empty_alternates(true).build().ok()?.compile_matcher(),
+    )
+}
+
 fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
-    let glob = GlobBuilder::new(word).literal_separator(true).build().map(|glob| glob.compile_matcher());
+    let glob = glob(word);
     let by_path = indices(assembly, |stack| {
         let path = &stack.artifact.display_name;
-        path == word || glob.as_ref().is_ok_and(|glob| glob.is_match(path))
+        glob.as_ref().map_or_else(|| glob_matches(word, path), |glob| glob.is_match(path))
     });
 
     let may_be_name = wildcards == Wildcards::AlsoNames || !is_pattern(word);
@@ -88,7 +104,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
     for exclusion in exclusions {
         // An exclusion that is misunderstood would select what it was to protect.
         let word = &exclusion[1..];
-        if word.contains(['(', '|', '!', '[']) || word.contains("..") || word.starts_with("./") {
+        if glob(word).is_none() && find(assembly, word, wildcards).is_empty() {
             return Err(Error::of(Code::InvalidInput, format!("cdkdctl does not understand `{exclusion}`"))
                 .hint("exclude each stack by a word of its own, such as `'!Canary' '!Dev/*'`"));
         }
@@ -168,6 +184,8 @@ mod tests {
             ("* !Web !tools", "Europe"),
             ("!{Web,Europe}", "DevTools Dev/Api"),
             ("!(Web|Europe)", "InvalidInput"),
+            ("!Web{,Db}", "Europe DevTools Dev/Api"),
+            ("[!W]*", "[!W]*"),
             ("!**", "StackNotFound"),
         ];
         for (line, expected) in table {

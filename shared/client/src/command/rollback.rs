@@ -118,7 +118,7 @@ impl Rollback {
         Ok(input)
     }
 
-    /// Returns the deploy that is meant in the folder of an app without a name. Only its stacks tell which deploys are its own.
+    /// Returns the deploy that is meant in the folder of an app whose name does not say enough. Only its stacks tell which deploys are its own.
     async fn target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
         let Deployed { client, config, terminal } = deployed;
         let assembly = match deployed.app()? {
@@ -157,9 +157,14 @@ impl Rollback {
             let deployed = Deployed { client: &client, config, terminal };
 
             let mut input = self.input(deployed.names().await?)?;
-            let has_app = is_app(Path::new(".")) || config.app_options.app.is_some();
-            if input.app_name.is_none() && self.stacks.is_empty() && has_app {
+            let has_app = self.app_name.is_none() && is_app(Path::new(".")) || config.names_app();
+            // One name may stand for the same app in several regions, or with several contexts.
+            let has_other_region = config.region.is_some() && config.only_region().is_none();
+            let needs_stacks = input.app_name.is_none() || has_other_region || config.names_app();
+            if needs_stacks && self.stacks.is_empty() && has_app {
                 input.rollback_to = Some(self.target_of_app(deployed).await?);
+            } else if self.stacks.is_empty() {
+                input.region.clone_from(&config.region);
             }
             self.go_back(Request::new(client, input), config, terminal).await
         };

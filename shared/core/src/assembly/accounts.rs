@@ -24,6 +24,9 @@ pub struct Accounts {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountRun {
+    /// Whether the run has to add the producers of missing exports by itself. It would take a stack without an account for its own, so
+    /// that is left to it only where this is right.
+    pub adds_exporters: bool,
     pub account: Account,
     pub stacks: Vec<AccountStack>,
     /// The accounts whose runs have to succeed first, with those that they need in turn.
@@ -167,7 +170,15 @@ impl Splitter<'_> {
                 .filter(|other| *other != account)
                 .cloned()
                 .collect();
-            runs.push(AccountRun { account: account.clone(), stacks: stacks.collect(), needs });
+            let all_have_accounts =
+                self.assembly.stacks.iter().all(|stack| stack.artifact.environment.account.is_some());
+            let can_select = all_have_accounts || *account == self.request.account;
+            runs.push(AccountRun {
+                adds_exporters: can_select && !selection.expected_exports.is_empty(),
+                account: account.clone(),
+                stacks: stacks.collect(),
+                needs,
+            });
         }
         in_order(&runs)
     }

@@ -177,10 +177,23 @@ impl<'c> CommandLine<'c> {
                     || self.take_of_cdk(&flag, &word.to_string_lossy(), &mut words)?;
                 self.own.extend((!is_known).then_some(word));
             } else {
+                self.note_cluster(&word.to_string_lossy());
                 self.own.push(word);
             }
         }
         Ok(())
+    }
+
+    /// Notes the short flags in a word such as `-fe`, or `-cstage=dev`.
+    fn note_cluster(&mut self, word: &str) {
+        for letter in word.strip_prefix('-').unwrap_or_default().chars() {
+            let flag = format!("-{letter}");
+            let Some(own) = self.own(&flag) else { return };
+            self.origins.insert(self.name_of(&flag), Origin::Flag);
+            if own.get_action().takes_values() {
+                return;
+            }
+        }
     }
 
     fn own(&self, name: &str) -> Option<&'c Arg> {

@@ -86,6 +86,11 @@ impl Config {
         App::find(self.app_path.as_deref(), &self.stacks, &self.app_options)
     }
 
+    /// Whether an argument, a flag or a variable chooses the app or its context.
+    pub fn names_app(&self) -> bool {
+        self.app_path.is_some() || self.app_options.app.is_some() || !self.app_options.context.is_empty()
+    }
+
     /// Returns where a flag comes from. `name` has no dashes in front.
     pub fn origin(&self, name: &str) -> Option<&Origin> {
         self.origins.get(name)
@@ -159,7 +164,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
         return read_with_settings(&line);
     }
 
-    let mut added = origin::of_variables(&line, variable);
+    let mut added = origin::of_variables(&line, |name| std::env::var(name).ok());
     add_all(&mut line, &added)?;
 
     // The arguments say to which app the command belongs, and so which `cdk.json` counts.

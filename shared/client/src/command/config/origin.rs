@@ -72,6 +72,10 @@ pub fn of_variables(line: &CommandLine<'_>, variable: impl Fn(&str) -> Option<St
         for spelling in option.spellings() {
             let name = format!("CDK_{}", spelling.trim_start_matches('-').replace('-', "_").to_uppercase());
             let Some(value) = variable(&name) else { continue };
+            // An empty profile sets that of `cdk.json` aside, and a switch is off.
+            if value.is_empty() && option.takes_value() && option.name() != "--profile" {
+                continue;
+            }
 
             // For CDK, a switch is off with any other value than `true`.
             let value = if option.takes_value() { value } else { (value == "true").to_string() };

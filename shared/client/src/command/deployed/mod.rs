@@ -49,8 +49,7 @@ impl Deployed<'_> {
         let Err(error) = &listed else { return Ok(listed) };
 
         // Whoever names an app or its context means the stacks of that one.
-        let is_named = config.app_path.is_some()
-            || ["app", "context"].iter().any(|flag| config.is_on_command_line(flag));
+        let is_named = config.names_app();
         if is_named || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
             return Err(needs_no_app(error.clone()));
         }

@@ -64,10 +64,13 @@ impl CliCommand {
     }
 }
 
-/// Returns the CLI of the app in a folder, or else that on the path.
+/// Returns the CLI of the app in a folder or of its workspace, or else that on the path.
 pub fn program(folder: &Path) -> Result<PathBuf> {
     let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
-    let own = folder.join("node_modules/.bin").join(name).canonicalize().ok().filter(|own| own.is_file());
+    let own = folder
+        .canonicalize()
+        .ok()
+        .and_then(|folder| super::installed(&folder, &format!(".bin/{name}"))?.canonicalize().ok());
 
     own.or_else(|| on_path(name)).ok_or_else(|| {
         Error::of(Code::SynthesisFailed, "the CDK CLI is not installed")
