@@ -3,6 +3,7 @@
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderKind, ProviderResult, Sent};
+use cdkd_core::schema;
 use cdkd_core::services::Operation;
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
@@ -12,6 +13,41 @@ use crate::context::{Context, READS, rate};
 pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
 
 impl CloudControlProvider<'_> {
+    async fn send_once(&self, call: Sent<'_>, intent: &Intent) -> Result<ProviderResult<Progress>> {
+        let Intent { operation, type_name, client_token, .. } = intent;
+        let cloud = &self.0.cloud;
+        let identifier = intent.target();
+        let body = self.0.secrets.live(intent)?;
+
+        let request = async {
+            match operation {
+                Operation::Create => cloud.create(type_name, &body, client_token).await,
+                Operation::Update => cloud.update(type_name, identifier, &body, client_token).await,
+                Operation::Delete => cloud.delete(type_name, identifier, client_token).await,
+            }
+        };
+        Ok(self.0.request(rate(ProviderKind::CloudControl, type_name), Some(call), Box::pin(request)).await)
+    }
+
+    /// A patch can remove only what exists, and a try that has failed may have removed it. Returns `None` if that is not the case.
+    async fn without_done_removals(&self, call: Sent<'_>) -> Option<Intent> {
+        let removed = |operation: &Value| schema::patched(operation).filter(|_| operation["op"] == "remove");
+        let patch = call
+            .intent
+            .body
+            .as_array()
+            .filter(|patch| patch.iter().any(|operation| removed(operation).is_some()))?;
+        let live = self.0.read(Address::from_call(call, None)).await.ok()??;
+
+        let mut rest = patch.clone();
+        rest.retain(|operation| removed(operation).is_none_or(|name| live.get(name).is_some()));
+        (rest != *patch).then(|| Intent {
+            body: rest.into(),
+            client_token: format!("{}-rest", call.intent.client_token),
+            ..call.intent.clone()
+        })
+    }
+
     async fn progress(
         &self,
         call: Option<Sent<'_>>,
@@ -25,21 +61,13 @@ impl CloudControlProvider<'_> {
 impl Provider for CloudControlProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let Intent { operation, type_name, client_token, .. } = call.intent;
-            let cloud = &self.0.cloud;
-            let identifier = call.intent.target();
-            let body = self.0.secrets.live(call.intent)?;
-            let request = async {
-                match operation {
-                    Operation::Create => cloud.create(type_name, &body, client_token).await,
-                    Operation::Update => cloud.update(type_name, identifier, &body, client_token).await,
-                    Operation::Delete => cloud.delete(type_name, identifier, client_token).await,
-                }
-            };
-            Ok(self
-                .0
-                .request(rate(ProviderKind::CloudControl, type_name), Some(call), Box::pin(request))
-                .await)
+            let response = self.send_once(call, call.intent).await?;
+            if response.as_ref().is_err_and(|refused| refused.code == "ValidationException")
+                && let Some(rest) = self.without_done_removals(call).await
+            {
+                return self.send_once(call, &rest).await;
+            }
+            Ok(response)
         })
     }
 
