@@ -152,6 +152,7 @@ module.exports = {
   "add-linked-stacks": on("linked"),
   "add-stacks-that-start-early": become("linked", "byValue", [undefined]),
   "add-stacks-that-share-a-parameter": become("linked", "byParameter", [undefined]),
+  "add-stacks-that-export-by-name": become("linked", "byExportName", [undefined]),
   "change-linked-resource": next("welcome", (state) => state.linked),
   "remove-linked-stacks": off("linked"),
 

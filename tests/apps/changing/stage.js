@@ -286,6 +286,12 @@ class Shop extends cdk.Stage {
       const auditor = new iam.Role(setup, "Auditor", { assumedBy: new iam.AccountRootPrincipal() });
       auditor.addToPolicy(new iam.PolicyStatement({ actions: ["iam:GetRole"], resources: [role.roleArn] }));
     }
+    if (state.linked === "byExportName") {
+      // The manifest has no dependency for this, so a deploy of the importer alone has to leave the exporter out.
+      const exportName = `hook-role-of-${this.stageName}`;
+      new cdk.CfnOutput(hooks, "RoleName", { exportName, value: role.roleName });
+      new ssm.StringParameter(this.stacks.api, "HookRole", { stringValue: cdk.Fn.importValue(exportName) });
+    }
     return [hooks, setup];
   }
 }

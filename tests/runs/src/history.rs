@@ -259,6 +259,8 @@ pub struct Deploy {
     /// Whether the stacks without resources are in the assembly too.
     #[serde(skip_serializing_if = "is_default")]
     pub has_empty_stacks: bool,
+    /// Whether the app imports with `Fn.importValue`, for which the manifest has no dependency.
+    pub imports_by_name: bool,
     /// Whether new stacks expire after an hour.
     #[serde(skip_serializing_if = "is_default")]
     pub expires: bool,

@@ -456,14 +456,14 @@ impl Player<'_> {
     fn upload(
         &mut self,
         app: &BTreeMap<StackName, Stack>,
-        tag: Option<u8>,
+        deploy: &Deploy,
         empty: &BTreeSet<StackName>,
     ) -> (String, BTreeMap<StackName, usize>) {
-        let tagged = |stack: &Stack| Stack { tag: tag.or(stack.tag), ..stack.clone() };
+        let tagged = |stack: &Stack| Stack { tag: deploy.tag.or(stack.tag), ..stack.clone() };
         let versions =
             app.iter().map(|(name, stack)| (*name, self.checker.version_of(&tagged(stack)))).collect();
         self.uploads += 1;
-        for (file, content) in synthesis::assembly(app, &versions, empty) {
+        for (file, content) in synthesis::assembly(app, &versions, empty, deploy.imports_by_name) {
             self.account.s3.borrow_mut().write(
                 UPLOADS_BUCKET,
                 &format!("{}/{file}", self.uploads),
@@ -481,9 +481,13 @@ impl Player<'_> {
         let mut stacks: BTreeSet<_> =
             if named.is_empty() { app.keys().copied().collect() } else { named.clone() };
         if !deploy.options.exclusively {
+            let view = &self.checker.view;
+            let ties = |export: &str| {
+                !deploy.imports_by_name || !view.can_import(export, deploy.options.cfn_fallback)
+            };
             for (name, stack) in app.iter().rev() {
                 if stacks.contains(name) {
-                    stacks.extend(synthesis::dependencies(stack, &app));
+                    stacks.extend(synthesis::dependencies(stack, &app, ties));
                 }
             }
         }
@@ -493,7 +497,7 @@ impl Player<'_> {
             .filter(|name| app_of(*name) == deploy.app && !app.contains_key(name))
             .collect();
         let empty = if deploy.has_empty_stacks { absent.clone() } else { BTreeSet::new() };
-        let (assembly, mut versions) = self.upload(&app, deploy.tag, &empty);
+        let (assembly, mut versions) = self.upload(&app, deploy, &empty);
         versions.retain(|name, _| stacks.contains(name));
         let view = &self.checker.view;
         // Only a queue with a generated name is sure to be replaced, and to hold data.

@@ -252,9 +252,14 @@ impl<'s> Templates<'s> {
     }
 }
 
-/// Returns the stacks of the same app that have to come before a stack.
-pub fn dependencies(stack: &Stack, app: &BTreeMap<StackName, Stack>) -> Vec<StackName> {
-    let exports_to_it = |other: &Stack| stack.imports().iter().any(|name| other.exports.contains_key(*name));
+/// Returns the stacks of the same app that a deploy of a stack takes along. `ties` says whether an import counts for that.
+pub fn dependencies(
+    stack: &Stack,
+    app: &BTreeMap<StackName, Stack>,
+    ties: impl Fn(&str) -> bool,
+) -> Vec<StackName> {
+    let exports_to_it =
+        |other: &Stack| stack.imports().iter().any(|name| other.exports.contains_key(*name) && ties(name));
     let is_read = |name: &StackName| stack.reads().iter().any(|(producer, _)| producer == name);
     app.iter()
         .filter(|(name, other)| exports_to_it(other) || is_read(name) || stack.depends_on.contains(name))
@@ -272,6 +277,7 @@ pub fn assembly(
     app: &BTreeMap<StackName, Stack>,
     versions: &BTreeMap<StackName, usize>,
     empty: &BTreeSet<StackName>,
+    imports_by_name: bool,
 ) -> BTreeMap<String, Vec<u8>> {
     let mut files = BTreeMap::new();
     let mut artifacts = json!({});
@@ -292,7 +298,10 @@ pub fn assembly(
         }
         let template_file = format!("{name}.template.json");
         let assets_id = format!("{name}.assets");
-        let needs = dependencies(stack, app).into_iter().map(String::from).chain([assets_id.clone()]);
+        let needs = dependencies(stack, app, |_| !imports_by_name)
+            .into_iter()
+            .map(String::from)
+            .chain([assets_id.clone()]);
         let mut properties =
             json!({ "templateFile": template_file, "terminationProtection": stack.is_protected });
         if let Some(tag) = stack.tag {

@@ -51,6 +51,7 @@ pub struct Seen {
     pub pending: BTreeMap<String, String>,
     /// The values of its exports, also of those that are being withdrawn.
     pub exports: BTreeMap<String, String>,
+    withdrawing: BTreeSet<String>,
     /// The values of its outputs, by their names.
     pub outputs: BTreeMap<String, String>,
     pub withdrawn: BTreeSet<String>,
@@ -93,6 +94,7 @@ impl Seen {
         let names = record["exportNames"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let exports = names.filter_map(|name| Some((name, record["outputs"].get(name)?)));
         let exports = exports.chain(fields("withdrawing").map(|(name, value)| (name.as_str(), value)));
+        self.withdrawing.extend(fields("withdrawing").map(|(name, _)| name.clone()));
         self.exports.extend(
             exports.map(|(name, value)| (name.to_owned(), value.as_str().unwrap_or_default().to_owned())),
         );
@@ -164,6 +166,12 @@ impl View {
     /// Returns the values of an export. After a rollback of the stack that it was to leave, two stacks have it.
     pub fn values_of(&self, name: &str) -> impl Iterator<Item = &String> {
         self.stacks.values().filter_map(move |seen| seen.exports.get(name))
+    }
+
+    /// Whether a new consumer would find an export.
+    pub fn can_import(&self, name: &str, asks_cloudformation: bool) -> bool {
+        let mut asked = self.stacks.values().filter(|seen| seen.has_record || asks_cloudformation);
+        asked.any(|seen| seen.exports.contains_key(name) && !seen.withdrawing.contains(name))
     }
 
     /// Returns the stack that has an export, with its value. A record comes before CloudFormation.

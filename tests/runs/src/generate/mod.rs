@@ -110,12 +110,22 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     if seed % 8 == 6 {
         steps.iter_mut().skip(2).step_by(2).for_each(move_to_terminal);
     }
+    if seed % 5 < 2 {
+        steps.iter_mut().for_each(import_by_name);
+    }
     let stacks_per_wave = match seed % 8 {
         3 => Some(1),
         7 => Some(2),
         _ => None,
     };
     History { seed, stacks_per_wave, abroad, reads_settings: true, steps, ..History::default() }
+}
+
+/// Beside another run, the checker could not know which exports exist when the stacks are selected.
+fn import_by_name(step: &mut Step) {
+    if let Action::Deploy(deploy) = &mut step.action {
+        deploy.imports_by_name = step.beside.is_none();
+    }
 }
 
 /// Gives a deploy the input that `cdkdctl` sends from a terminal. Its dry run tells whether there is anything to ask.
@@ -540,6 +550,7 @@ impl Generator {
             has_empty_stacks: self.has(Feature::Leaving, 25),
             expires: self.has(Feature::Leaving, 30),
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
+            imports_by_name: false,
             is_alarm_early: false,
             no_early_creates: false,
             stops_to_ask: false,

@@ -257,7 +257,6 @@ mod tests {
         AssemblyDocument {
             config: serde_json::from_value(config).unwrap(),
             publish_only: false,
-            exporters: crate::assembly::select::Exporters::All,
             use_cdk_bootstrap_assets: false,
             upload: serde_json::from_value(json!({"address": "s3://b/app.zip", "version": {"zip": "1"}}))
                 .unwrap(),

@@ -82,7 +82,7 @@ fn every_way_to_gain_a_permission_counts() {
             "SSO::PermissionSet",
             json!({}),
             json!({ "PermissionsBoundary": "b" }),
-            r#"grant {"PermissionsBoundary":"b"}"#,
+            "grant {PermissionsBoundary:b}",
         ),
         ("SSO::PermissionSet", json!({}), json!({ "ManagedPolicies": ["Admin"] }), "attach Admin"),
         ("IAM::User", json!({ "Groups": ["a"] }), json!({ "Groups": ["a", "b"] }), "grant {Groups:b}"),
