@@ -24,6 +24,7 @@ pub mod json;
 pub mod lifecycle;
 pub mod local;
 pub mod name;
+mod preview;
 pub mod protocol;
 pub mod provider;
 pub mod references;

@@ -385,7 +385,7 @@ impl Node {
     /// Returns the stored form with the reason in parentheses in the place of each unknown part. Plans show
     /// and compare it.
     pub fn preview(&self) -> Value {
-        self.stored_with(&|reason| format!("({reason})"))
+        self.stored_with(&Reason::mark)
     }
 
     /// Like [`Node::preview`], but moves plain strings instead of copying them.

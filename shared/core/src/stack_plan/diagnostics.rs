@@ -5,6 +5,7 @@ use super::{Operation, Plan, Step};
 use crate::error::{Code, Error};
 use crate::json;
 use crate::name::{Account, PhysicalId, RecordKey};
+use crate::preview::Preview;
 use crate::provider::single_resource_stack::without_attributes;
 use crate::resource_types::facts;
 use crate::schema::properties::{Mistake, mistakes};
@@ -95,7 +96,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
             Some(identifier) => is_unscoped.then(|| identifier(account, &plan.key.region, &name))?,
             None => schema::identifier(&schema, &step.desired)?,
         };
-        let is_known = !identifier.contains("(known after");
+        let is_known = Preview::parse(&identifier).is_known();
         let is_freed = plan.applies.iter().any(|other| {
             other.type_name == step.type_name
                 && other.identifier.as_deref() == Some(&identifier)

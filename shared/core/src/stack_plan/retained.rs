@@ -12,15 +12,13 @@ use super::restoration::Earlier;
 use super::{Operation, Phase, Plan, Step};
 use crate::address::ResourceAddress;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
+use crate::preview::{Preview, has_unknown};
 use crate::provider::{Subject, choose};
 use crate::resource_types::{facts, holds_data_of_app};
 use crate::schema::{self, PropertyPath};
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::text::quoted;
-
-/// How the preview of a value begins that is not known yet.
-pub(crate) const UNKNOWN: &str = "(known after";
 
 /// The resources that a plan takes back, by their ids.
 pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
@@ -147,7 +145,7 @@ impl Plan {
     /// Whether the name of the resource of a step has a part that is known only during the deploy.
     pub fn has_unknown_name(&self, address: &ResourceAddress) -> bool {
         self.step(address).is_ok_and(|step| {
-            naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))
+            naming_properties(step).iter().any(|name| has_unknown(&step.desired[name]))
                 || has_unknown_part(&attachments(&step.type_name, &step.desired))
         })
     }
@@ -297,7 +295,7 @@ pub(crate) fn attachments(type_name: &ResourceType, properties: &Value) -> BTree
 }
 
 fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
-    identities.iter().any(|identity| identity.name.contains(UNKNOWN))
+    identities.iter().any(|identity| !Preview::parse(&identity.name).is_known())
 }
 
 /// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
@@ -337,10 +335,6 @@ fn naming_properties(step: &Step) -> BTreeSet<String> {
     parents.chain(facts.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
 }
 
-fn is_unknown(preview: &Value) -> bool {
-    preview.to_string().contains(UNKNOWN)
-}
-
 /// Returns those of the retained resources which have one of the names, and fit. The latest come last.
 pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
     let mut found = RetainedResources::new();
@@ -371,7 +365,7 @@ fn find_by_name<'r>(
     let Retained { state, .. } = retained.find(|earlier| {
         properties.iter().all(|name| {
             // Only the logical id can tell which resource a name will mean that is not known yet.
-            if is_unknown(&step.desired[name]) {
+            if has_unknown(&step.desired[name]) {
                 earlier.id == Some(&step.id)
             } else {
                 earlier.state.properties()[name] == step.desired[name]
@@ -381,7 +375,7 @@ fn find_by_name<'r>(
 
     let schema = schema::lookup(&step.type_name)?;
     let changed = schema.changed_create_only(state.properties(), &step.desired);
-    let may_fit = changed.iter().all(|path| is_unknown(&step.desired[path.top()]));
+    let may_fit = changed.iter().all(|path| has_unknown(&step.desired[path.top()]));
     may_fit.then(|| (*state).clone())
 }
 

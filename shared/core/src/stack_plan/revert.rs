@@ -5,8 +5,8 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::retained::UNKNOWN;
 use super::{Operation, Step, masked, take_spelling};
+use crate::preview::Preview;
 use crate::resource_types::holds_data;
 use crate::schema;
 
@@ -38,10 +38,16 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
     (!changed.is_empty()).then(|| changed.join(", "))
 }
 
-/// Gives the deployed properties each desired value that is not known yet. Those come from resources that are created again.
+/// Gives the deployed properties each desired value that differs only in unknown parts. Those come from resources that are created again.
 fn assume_unknowns(deployed: &mut Value, desired: &Value) {
     match (deployed, desired) {
-        (deployed, Value::String(text)) if text.contains(UNKNOWN) => deployed.clone_from(desired),
+        (deployed, Value::String(text)) => {
+            // An unknown value may also be a list or a number.
+            let earlier = deployed.as_str().map_or_else(|| deployed.to_string(), str::to_owned);
+            if Preview::parse(text).may_become(&earlier) {
+                deployed.clone_from(desired);
+            }
+        }
         (Value::Object(deployed), Value::Object(desired)) => {
             for (name, value) in desired {
                 if let Some(deployed) = deployed.get_mut(name) {

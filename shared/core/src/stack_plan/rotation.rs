@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::diff::pointer;
 use super::masked::{assume_same, undecided_pointers};
-use super::retained::UNKNOWN;
 use super::{Operation, Step};
 use crate::name::ResourceType;
+use crate::preview::has_unknown;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, does_harm_again};
 use crate::value::Node;
@@ -53,7 +53,7 @@ pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
     let earlier = assume_same(before.properties(), &step.desired, &undecided);
 
     // A value that follows other resources is not one that people fill in.
-    let edited = step.desired.get(NAME).filter(|value| !value.to_string().contains(UNKNOWN));
+    let edited = step.desired.get(NAME).filter(|value| !has_unknown(value));
     if edited.is_some_and(|value| !schema::same(&earlier[NAME], value)) {
         return Some(NAME);
     }

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
+use crate::preview::Preview;
 use crate::stack_plan::rights::{Right, RightChange, StatementChange};
+use crate::value::Reason;
 
 const EVERYBODY: &str = "everybody";
 
@@ -249,9 +251,7 @@ fn text(value: &Value) -> String {
 }
 
 fn without_marks(text: &str) -> String {
-    let mut parts = text.split("(known after `");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| text + &part.replacen("`)", "", 1))
+    Preview::parse(text).replace(Reason::pending_value)
 }
 
 #[cfg(test)]

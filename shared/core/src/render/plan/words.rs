@@ -2,6 +2,7 @@
 
 use indexmap::IndexSet;
 
+use crate::preview::{has_unknown, unknowns};
 use crate::resource_types::holds_data;
 use crate::schema::{self, PropertyPath, is_custom};
 use crate::stack_plan::Operation;
@@ -171,12 +172,13 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
         1 => format!("{} uses {holds}", listed(users)),
         _ => format!("{} use {holds}", listed(users)),
     };
-    let new_text = text_of(output.after.as_ref());
+    let is_pending =
+        |value: &serde_json::Value| unknowns(value).any(|reason| reason.pending_value().is_some());
     Some(match (&output.before, &output.after) {
         (None, _) => format!("+ {used}"),
         (_, Some(_)) if is_replaced => format!("~ {used}, which is replaced"),
-        (_, Some(_)) if new_text.contains("(known after `") => format!("~ {used}, which changes"),
-        (_, Some(_)) if new_text.contains('(') => format!("~ {used}, which may change"),
+        (_, Some(after)) if is_pending(after) => format!("~ {used}, which changes"),
+        (_, Some(after)) if has_unknown(after) => format!("~ {used}, which may change"),
         (_, Some(after)) => format!("~ {used}, which becomes {after}"),
         (_, None) if users.is_empty() => format!("- {holds} is no longer exported"),
         (_, None) => format!("- {holds} is no longer exported, and is imported by {} so far", listed(users)),

@@ -189,7 +189,7 @@ impl UnplannedStack {
                 .into_preview();
             // What is unknown in any case is shown among the changed properties.
             let uncertain = &unknown_values(&worst) - &unknown_values(&step.desired);
-            let names: Vec<String> = uncertain.into_iter().map(str::to_owned).collect();
+            let names: Vec<String> = uncertain.into_iter().collect();
             (!names.is_empty()).then(|| (step.id.clone(), UncertainInputs { names, expected_to_stay }))
         };
         let steps = plan

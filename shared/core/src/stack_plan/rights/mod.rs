@@ -18,10 +18,12 @@ use super::{Operation, Plan, Step};
 use crate::address::ResourceAddress;
 use crate::json::scalar;
 use crate::name::{PhysicalId, ResourceType};
+use crate::preview::{has_unknown, unknowns};
 use crate::resource_types::{Grant, facts, granting_properties, open_settings};
 use crate::schema::is_custom;
 use crate::services::{EGRESS, matches_no_traffic};
 use crate::state::Record;
+use crate::value::Reason;
 use crate::value::same;
 
 /// The properties that name the identities to which a policy belongs.
@@ -298,11 +300,8 @@ impl<'v> Models<'v> {
             .into_iter()
             .filter(names_roles)
             .flat_map(|property| self.added(property));
-        let is_new = |role: &str| {
-            let id = role.split_once("(known after `").and_then(|(_, rest)| rest.split(['.', '`']).next());
-            id.is_some_and(|id| new_roles.contains(&id))
-        };
-        let existing = roles.filter(|role| !is_new(&role.to_string()));
+        let is_new = |reason: Reason| matches!(reason, Reason::Pending { address, .. } if new_roles.contains(&address.as_str()));
+        let existing = roles.filter(|role| !unknowns(role).next().is_some_and(is_new));
         existing.map(|role| Widening::of(RightChange::UseRole, role)).collect()
     }
 
@@ -392,9 +391,7 @@ fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
 fn is_for_successor(old: &Value, new: &Value) -> bool {
     let before = list(&old["Resource"]);
     let after = list(&new["Resource"]);
-    let is_new = |value: &&Value| {
-        before.contains(value) || value.as_str().is_some_and(|text| text.contains("(known after"))
-    };
+    let is_new = |value: &&Value| before.contains(value) || has_unknown(value);
     before.len() == after.len()
         && after.iter().all(is_new)
         && properties(old, new).into_iter().all(|name| name == "Resource" || same(&old[name], &new[name]))

@@ -1,29 +1,21 @@
 //! Puts construct paths into the views of plans, because people know constructs and not logical ids.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
-use regex_lite::{Captures, Regex};
 use serde_json::{Value, json};
 
 use super::build::Around;
 use super::secrets;
 use super::stack_view::StackView;
-use super::values::texts_in;
 use crate::address::ResourceAddress;
 use crate::assembly::automatic_output;
 use crate::name::RecordKey;
+use crate::preview::{Preview, unknowns};
 use crate::references::imported::later_value;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::state::{Record, ResourceState};
-
-/// What stands for a value of a resource that is not known yet, up to the logical id.
-static OF_RESOURCE: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r"(\((?:known after|may change with) `)([\w~]+)").ok());
-/// What stands for a value of another stack that is not known yet.
-static OF_STACK: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r"\((known after the deploy of [^`]+`[^`]+`)\)").ok());
+use crate::value::Reason;
 
 /// The construct paths of resources on record, by their physical ids and their ARNs. A name that several have stands for none.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -119,16 +111,19 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
     for reader in view.readers.iter_mut().filter(|reader| !reader.output.contains('.')) {
         reader.holds = automatic_output::in_words(&reader.output, paths);
     }
-    replace_unknown(view, OF_RESOURCE.as_ref(), &|found| {
-        format!("{}{}", &found[1], paths.get(&found[2]).map_or(&found[2], String::as_str))
+    replace_unknown(view, &|reason| {
+        let mut named = reason.clone();
+        let (Reason::Pending { address, .. } | Reason::MayChange { address, .. }) = &mut named else {
+            return None;
+        };
+        *address = paths.get(address.as_str())?.as_str().into();
+        Some(named.mark())
     });
 }
 
 /// Returns the values of resources that are marked as unknown in some properties, such as `Queue` or `Queue.Arn`.
-pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<&str> {
-    let marks = texts_in(properties).into_iter().flat_map(|text| text.split("(known after `").skip(1));
-    let quoted = marks.filter_map(|mark| mark.split_once('`'));
-    quoted.filter(|(_, rest)| rest.starts_with(')')).map(|(name, _)| name).collect()
+pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
+    unknowns(properties).filter_map(|reason| reason.pending_value()).collect()
 }
 
 /// Says in the views of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.
@@ -136,9 +131,7 @@ pub(crate) fn name_imports(views: &mut [StackView]) {
     let mut published = BTreeMap::<String, String>::new();
     for view in views {
         let unnamed = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
-        replace_unknown(view, OF_STACK.as_ref(), &|found| {
-            published.get(&found[1]).cloned().unwrap_or_else(|| found[0].to_owned())
-        });
+        replace_unknown(view, &|reason| published.get(&reason.to_string()).cloned());
         if let Some(unnamed) = unnamed {
             secrets::mask_imported(view, &unnamed);
         }
@@ -154,15 +147,8 @@ pub(crate) fn name_imports(views: &mut [StackView]) {
     }
 }
 
-fn replace_unknown(
-    view: &mut StackView,
-    pattern: Option<&Regex>,
-    replacement: &dyn Fn(&Captures<'_>) -> String,
-) {
-    let Some(pattern) = pattern else { return };
-    let replaced =
-        |text: &str| text.contains('`').then(|| pattern.replace_all(text, replacement).into_owned());
-    each_text(view.values_mut(), &replaced);
+fn replace_unknown(view: &mut StackView, words: &dyn Fn(&Reason) -> Option<String>) {
+    each_text(view.values_mut(), &|text| Some(Preview::parse(text).replace(words)));
 }
 
 /// Replaces the texts in some values for which a function returns another one.
