@@ -19,6 +19,7 @@ use crate::app::App;
 use crate::config::Config;
 use crate::deployed::Deployed;
 use crate::follow::{Ended, follow};
+use crate::no_echo::GivenParameters;
 use crate::region_runs::NamedStacks;
 use crate::request::{by_name, parameter};
 use crate::terminal::Terminal;
@@ -47,6 +48,10 @@ impl Adopt {
         let client = connect(config, terminal).await?;
         let (runs, app) =
             Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
+        for stacks in &runs {
+            Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, stacks)).await?;
+        }
+
         let all: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
         let mut obstacles = Vec::new();
         for stacks in runs {

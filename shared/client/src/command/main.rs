@@ -32,6 +32,7 @@ mod leave;
 mod local;
 mod merge;
 mod moves;
+mod no_echo;
 mod outputs;
 mod patterns;
 mod plan;

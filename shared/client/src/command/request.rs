@@ -28,6 +28,7 @@ use crate::app::App;
 use crate::assembly_lock::AssemblyLock;
 use crate::config::Config;
 use crate::follow::{Ended, follow};
+use crate::no_echo::GivenParameters;
 use crate::select::{OfApp, top_level};
 use crate::synthesis::{Runner, Standby, Synthesis};
 use crate::terminal::Terminal;
@@ -327,6 +328,7 @@ impl PlanArguments {
         input.options.on_data_loss = self.on_data_loss();
         let mut request = Box::pin(self.selection.request(input, standby, config, terminal)).await?;
         if let Some(app) = &request.app {
+            GivenParameters(&self.parameters).check_app(app, request.zip())?;
             request.input.app_name =
                 self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
             let all_stacks =

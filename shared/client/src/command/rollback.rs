@@ -17,6 +17,7 @@ use crate::app_folder::is_app;
 use crate::approve::{Approver, deploy, level};
 use crate::config::Config;
 use crate::deployed::Deployed;
+use crate::no_echo::GivenParameters;
 use crate::request::{Request, by_name, of_stack, parameter};
 use crate::settings::Settings;
 use crate::terminal::Terminal;
@@ -166,6 +167,8 @@ impl Rollback {
             } else if self.stacks.is_empty() {
                 input.region.clone_from(&config.region);
             }
+
+            GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
             self.go_back(Request::new(client, input), config, terminal).await
         };
         Box::pin(rolling_back).await.map_err(with_hint_at_earlier_deploys)

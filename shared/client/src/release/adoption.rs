@@ -45,6 +45,14 @@ impl Client {
     pub async fn in_cloudformation(&self, key: &RecordKey) -> Result<InCloudFormation> {
         self.released(&key.region, key.stack.as_str()).content().await
     }
+
+    /// Returns the template of a stack of CloudFormation.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn template_in_cloudformation(&self, key: &RecordKey) -> Result<Option<Value>> {
+        self.released(&key.region, key.stack.as_str()).template().await
+    }
 }
 
 impl<'c> ReleasedStack<'c> {

@@ -289,6 +289,17 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
     })
 }
 
+/// Whether a run would refuse a value as a secret in plain text. `declaration` is that of the parameter in its template.
+pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool {
+    let is_no_echo =
+        crate::json::scalar(&declaration["NoEcho"]).is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+    let is_fetched =
+        declaration["Type"].as_str().is_some_and(|name| name.starts_with("AWS::SSM::Parameter::Value"));
+    let is_plain = |piece: &Piece| matches!(piece, Piece::Plain(text) if text.trim() != ",");
+
+    is_no_echo && !is_fetched && pieces(value, true).pieces().iter().any(is_plain)
+}
+
 /// Refuses a plain text value for a `NoEcho` parameter.
 ///
 /// If `strict` is true, the value must consist of dynamic references alone. Otherwise one secret in it is

@@ -51,7 +51,7 @@ mod text;
 mod tree;
 pub mod yaml;
 
-pub use bind::{BoundParameters, ParameterOrigin, ParameterSources, bind};
+pub use bind::{BoundParameters, ParameterOrigin, ParameterSources, bind, is_plaintext_secret};
 pub use check::check;
 pub use conditions::conditions;
 pub use evaluate::{evaluate, properties};
