@@ -1385,13 +1385,6 @@ Resources:
                 Effect: Allow
                 Action: [ec2:DescribeAvailabilityZones, ec2:DescribeSubnets]
                 Resource: "*"
-              # Deletes the `NoEcho` data of custom resources when the execution ends.
-              - Sid: Confidence
-                Effect: Allow
-                Action: [ssm:GetParametersByPath, ssm:DeleteParameters]
-                Resource:
-                  - !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/cdkd/noecho"
-                  - !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/cdkd/noecho/*"
               # Finds out whether the execution that holds a lock still runs. It may be one of another region.
               - Sid: Executions
                 Effect: Allow
@@ -1761,11 +1754,6 @@ Resources:
                     kms:ViaService:
                       - "secretsmanager.*.amazonaws.com"
                       - "ssm.*.amazonaws.com"
-              # Stores the `NoEcho` data of custom resources until the execution ends.
-              - Sid: Confidence
-                Effect: Allow
-                Action: ssm:PutParameter
-                Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/cdkd/noecho/*"
               # Keeps the attributes that may not be in a record, and that nobody could ask for again.
               - Sid: AttributeStores
                 Effect: Allow
@@ -2503,6 +2491,27 @@ Resources:
                 Effect: Allow
                 Action: iam:PassRole
                 Resource: !GetAtt ExecRole.Arn
+              # Resources repeat the secrets of their stacks, which the function has to know to hide them.
+              - Sid: Secrets
+                Effect: Allow
+                Action:
+                  - secretsmanager:DescribeSecret
+                  - secretsmanager:GetSecretValue
+                  - secretsmanager:ListSecretVersionIds
+                  - ssm:GetParameter
+                  - ssm:GetParameterHistory
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:secretsmanager:*:*:secret:*"
+                  - !Sub "arn:${AWS::Partition}:ssm:*:*:parameter/*"
+              - Sid: SecretKeys
+                Effect: Allow
+                Action: kms:Decrypt
+                Resource: !Sub "arn:${AWS::Partition}:kms:*:*:key/*"
+                Condition:
+                  StringLike:
+                    kms:ViaService:
+                      - "secretsmanager.*.amazonaws.com"
+                      - "ssm.*.amazonaws.com"
               # What Cloud Control does not find.
               - Sid: Services
                 Effect: Allow
@@ -2664,6 +2673,16 @@ Resources:
                 Effect: Allow
                 Action: s3:ListBucket
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}"
+              # The report names the uploads with secrets that still exist.
+              - Sid: Uploads
+                Effect: Allow
+                Action: [s3:ListBucket, s3:GetBucketLocation]
+                Resource: !GetAtt UploadsBucket.Arn
+              # Credentials that records have as attributes of custom resources move there.
+              - Sid: AttributeStores
+                Effect: Allow
+                Action: [secretsmanager:CreateSecret, secretsmanager:PutSecretValue]
+                Resource: !Sub "arn:${AWS::Partition}:secretsmanager:*:${AWS::AccountId}:secret:cdkd-attributes/*"
               # The function searches for the values of the secrets to which stacks refer, also for earlier ones.
               - Sid: Secrets
                 Effect: Allow

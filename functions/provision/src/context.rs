@@ -61,13 +61,15 @@ pub(crate) struct Context<'s> {
 impl<'s> Context<'s> {
     pub fn new(session: &'s Session, acting: Invocation, record: Record, margin: Duration) -> Self {
         let Session { run, key, .. } = session;
+        let reader = SecretReader::new(&acting, run, &key.region, &record);
+
         Self {
             session,
             cloud: acting.aws.cloud_control.of(&key.region),
             services: acting.aws.acting_service_apis(),
             record: RefCell::new(record),
             margin,
-            secrets: Secrets::new(SecretReader::new(&acting, run, &key.region)),
+            secrets: Secrets::new(reader),
             call_rates: CallRates::default(),
             acting,
         }

@@ -9,10 +9,12 @@ use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_aws::{settings, system};
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::lifecycle::uses_of_exposed;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::{RecordKey, ResourceType};
 use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
+use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::exports::Published;
@@ -20,6 +22,7 @@ use cdkd_core::run::RunOperation;
 use cdkd_core::run::documents::adoption::ProbedResource;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::secrets::attribute_store;
+use cdkd_core::secrets::attribute_store::KeptResponse;
 use cdkd_core::secrets::comparison::{Comparison, UndecidedValue};
 use cdkd_core::services::Operation;
 use cdkd_core::stack_plan::Step;
@@ -29,6 +32,7 @@ use cdkd_core::template::Lookups;
 use cdkd_core::template::macros::Confirmation;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Node;
+use cdkd_core::value::Text;
 use cdkd_core::{Error, Result};
 use serde_json::{Map, Value};
 
@@ -186,10 +190,17 @@ impl Host for AwsHost<'_> {
                 call: None,
             };
             let store = self.context.attribute_store(address);
+            let used = uses_of_exposed(&self.context.record.borrow(), state);
+            let response = Response {
+                state,
+                used: &used,
+                place: KeptResponse { call: "", store: &store },
+                execution: &self.context.session.run.execution,
+            };
             self.context
                 .secrets
                 .reader
-                .conceal_attributes(attributes, &self.context.flow(address), &store)
+                .conceal_attributes(attributes, &self.context.flow(address), &response)
                 .await
         })
     }
@@ -214,6 +225,10 @@ impl Host for AwsHost<'_> {
 
     fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>> {
         Box::pin(self.context.secrets.reader.delete_attribute_store(name))
+    }
+
+    fn reveal<'a>(&'a self, text: &'a Text) -> Pending<'a, Result<String>> {
+        Box::pin(self.context.secrets.reader.reveal(text))
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {

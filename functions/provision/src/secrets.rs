@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
 use cdkd_core::name::ResourceType;
+use cdkd_core::provider::custom_attributes::{NO_ECHO, Response};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, identifiers};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
@@ -126,11 +127,11 @@ impl Secrets {
     }
 
     /// Returns the data of a handler as it may be kept. It responds only once, so the secrets in it go to an attribute store.
-    pub async fn data(&self, data: Value, flow: &SecretFlow, store: &str) -> Result<Value> {
-        if self.blind.get() && !flow.given.is_empty() {
+    pub async fn data(&self, data: Value, flow: &SecretFlow, response: &Response<'_>) -> Result<Value> {
+        if self.blind.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
             return Ok(self.model(&data, "", flow));
         }
-        self.reader.conceal_data(data, flow, store).await
+        self.reader.conceal_data(data, flow, response).await
     }
 
     /// Returns a model as it may be kept. Secrets in it are masked, and are read again when they are needed.

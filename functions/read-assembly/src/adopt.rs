@@ -95,7 +95,6 @@ pub(crate) async fn read_stacks(
         });
     }
     note_name_sources(&stacks, &mut adoption.stacks);
-    adoption.warnings.extend(adoption.stacks.iter().filter_map(|(key, stack)| name_warning(key, stack)));
 
     // A dry run goes on, so that it also lists the obstacles that only a plan shows.
     if !run.dry_run || stacks.is_empty() {
@@ -155,16 +154,6 @@ impl Adoption {
         self.stacks.insert(key.clone(), adopted);
         Ok(kept_outputs)
     }
-}
-
-fn name_warning(key: &RecordKey, stack: &AdoptedStack) -> Option<String> {
-    if stack.name_sources.is_empty() {
-        return None;
-    }
-    let ids = Vec::from_iter(stack.name_sources.clone()).join(", ");
-    Some(format!(
-        "other resources may be named after {ids} of {key}; CloudFormation keeps such custom resources unless they have secrets, so that a release calls no handler again"
-    ))
 }
 
 /// Says what becomes of the denials of a stack policy.

@@ -52,7 +52,7 @@ pub use history::{EntryStatus, FormerDeploy, HistoryItem, LiveDeploys};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use profile::{config, config_of_profile, sign_in_may_prompt};
-pub use release::{InCloudFormation, Twin};
+pub use release::{InCloudFormation, Twin, refuse_release};
 pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, Endings, StackState};

@@ -42,6 +42,21 @@ fn refused(message: String) -> Error {
     Error::of(Code::CannotRelease, message)
 }
 
+/// Names all obstacles of a release at once, each with its hint.
+///
+/// # Errors
+/// Fails with the code of the first obstacle, if there is one.
+pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
+    let [first, _, ..] = &obstacles[..] else { return obstacles.pop().map_or(Ok(()), Err) };
+
+    let mut lines = vec![format!("the release has {} obstacles:", obstacles.len())];
+    for obstacle in &obstacles {
+        let hint = obstacle.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+        lines.push(format!("- {}{hint}", obstacle.message));
+    }
+    Err(Error::new(&first.code, lines.join("\n")).hint("remove all of them, and run the command again"))
+}
+
 fn unknown(key: &RecordKey) -> Error {
     Error::of(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
         .hint("`cdkdctl status` lists all stacks with their regions")
@@ -54,6 +69,16 @@ impl Client {
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation could not manage the stack, and with `StackNotFound` if nobody has it.
     pub async fn plan_release(&self, root: &RecordKey) -> Result<Vec<HandBack>> {
+        let mut obstacles = Vec::new();
+        let plans = self.draft_release(root, &mut obstacles).await?;
+        refuse_release(obstacles).map(|()| plans)
+    }
+
+    /// Does the same as [`Client::plan_release`], but collects the obstacles. The plans may only be carried out if there is none.
+    ///
+    /// # Errors
+    /// Fails if the stack cannot be examined.
+    pub async fn draft_release(&self, root: &RecordKey, obstacles: &mut Vec<Error>) -> Result<Vec<HandBack>> {
         let mut records = self.records(root).await?;
         let stack = self.released(&root.region, root.stack.as_str());
         if stack.is_being_adopted().await? {
@@ -79,22 +104,25 @@ impl Client {
         }
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
+
+        let mut found = Vec::new();
         let id_on_record = records.get("").and_then(Record::deploy).map(|deploy| deploy.stack_id);
         if stack.wait_until_idle().await?.and_then(|found| found.stack_id) != id_on_record {
-            release::check_new_stack_id(root, &revision)?;
+            found.extend(release::check_new_stack_id(root, &revision).err());
         }
         for record in records.values_mut() {
             self.compare_remains(&root.region, record).await?;
         }
-        let plans = release::release(&self.account.parse()?, root, &records, &revision)?;
+        let plans = release::draft(&self.account.parse()?, root, &records, &revision, &mut found);
         for (path, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let producers = imports
                 .iter()
                 .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok());
             let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
-            release::check_current_imports(&path.record_key(root), record, &exports)?;
+            found.extend(release::check_current_imports(&path.record_key(root), record, &exports).err());
         }
+        obstacles.extend(found.into_iter().map(Error::from));
         Ok(plans)
     }
 
@@ -130,7 +158,20 @@ impl Client {
     /// Fails with `CannotRelease` if CloudFormation refuses a resource, or would replace one when it gets the template of the app.
     /// Then CloudFormation has none of the stacks.
     pub async fn import_stacks(&self, plans: &[&HandBack], begin: impl Fn(&HandBack)) -> Result<()> {
-        self.check_release(plans).await?;
+        self.import_stacks_recreating(plans, &[], begin).await
+    }
+
+    /// Does the same as [`Client::import_stacks`]. `accepted` names custom resources that may be created a second time.
+    ///
+    /// # Errors
+    /// Fails as [`Client::import_stacks`].
+    pub async fn import_stacks_recreating(
+        &self,
+        plans: &[&HandBack],
+        accepted: &[String],
+        begin: impl Fn(&HandBack),
+    ) -> Result<()> {
+        refuse_release(self.obstacles_of_release(plans, accepted).await?)?;
         for (number, plan) in plans.iter().enumerate() {
             begin(plan);
             let imported = match self.import_stack(plan).await {
@@ -161,8 +202,17 @@ impl Client {
     /// # Errors
     /// Fails with `CannotRelease`.
     pub async fn check_release(&self, plans: &[&HandBack]) -> Result<()> {
-        self.check_drawn_names(plans).await?;
-        self.check_export_names(plans).await
+        refuse_release(self.obstacles_of_release(plans, &[]).await?)
+    }
+
+    /// Returns all that [`Client::check_release`] refuses, apart from the second creates that are `accepted`.
+    ///
+    /// # Errors
+    /// Fails if the stacks cannot be read.
+    pub async fn obstacles_of_release(&self, plans: &[&HandBack], accepted: &[String]) -> Result<Vec<Error>> {
+        let mut obstacles = self.obstacles_of_handlers(plans, accepted).await?;
+        obstacles.extend(self.check_export_names(plans).await.err());
+        Ok(obstacles)
     }
 
     /// Refuses an export whose name another stack of CloudFormation or of the release has. CloudFormation would notice that only after

@@ -91,7 +91,7 @@ fn s27_attributes_of_custom_resources_are_usable_after_an_adoption_and_not_store
 
     let run = adopt(&world, &[name]);
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
-    assert_eq!(status(world.aws.api(), name), None);
+    assert_eq!(id_in_cloudformation(&world, name, "Lookup"), "lookup");
     assert_eq!(world.deploy(Stack::new(name, &template)).word(), "unchanged");
 
     // Each call of the handler would return other values.
@@ -133,6 +133,8 @@ fn s27_no_output_shows_an_attribute_and_a_release_leaves_no_secret() {
     let mut resources = lookup();
     let code = &mut resources["Handler"]["Properties"]["Code"]["ZipFile"];
     *code = code.as_str().unwrap().replace("'lookup')", "'lookup', True)").into();
+    // This type does not remain, so the adoption ends with the delete of the stack.
+    resources["Lookup"]["Type"] = json!("Custom::CrossRegionStringParameterReader");
     resources["Host"] = setting(&attribute("Lookup", "Host"));
     create(&world, name, &json!({ "Resources": resources }));
     let stores = attribute_stores(&world);

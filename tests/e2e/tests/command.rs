@@ -221,7 +221,7 @@ fn the_profile_of_the_app_wins_over_the_environment() {
     let in_london = |arguments: &[&str]| Said::of(command("app", arguments).env("AWS_REGION", "eu-west-2"));
     let said = in_london(&["status", "--print"]).progress;
     let origin = "the profile sandbox comes from `profile` in cdk.json";
-assert_eq!(said, format!("{origin}\naccount {account}, region eu-west-2, profile sandbox\n"));
+    assert_eq!(said, format!("{origin}\naccount {account}, region eu-west-2, profile sandbox\n"));
     in_london(&["status", "--profile", ""]).refuses(&format!("account {OTHER}, region eu-west-2\n"));
 
     for (settings, error) in [

@@ -28,15 +28,12 @@ fn att(id: &str, name: &str) -> Value {
     json!({"Fn::GetAtt": [id, name]})
 }
 
-/// Checks that nothing is left of the answers of handlers: no object, no old version, and no parameter.
+/// Checks that nothing is left of the answers of handlers: no object, and no old version.
 #[track_caller]
 fn forgotten(world: &World) {
     let api = world.aws.api();
     let left = api.list_versions(world.aws.runs_bucket(), "answers/").unwrap();
     assert!(left.is_empty(), "{:?}", left.iter().map(|object| &object.key).collect::<Vec<_>>());
-    let request = json!({"Path": "/cdkd/noecho", "Recursive": true});
-    let kept = api.json(Json::Ssm, "GetParametersByPath", &request).unwrap();
-    assert_eq!(kept["Parameters"], json!([]));
 }
 
 #[test]
@@ -208,7 +205,7 @@ fn at_rest(world: &World, plain: &str) {
 }
 
 #[test]
-fn what_custom_resources_say_in_confidence_is_used_within_one_execution() {
+fn what_custom_resources_say_in_confidence_is_kept_for_their_stack() {
     let world = world_with_time_limit(TIME_LIMIT);
     let plain = "plain-said-in-confidence";
     let handler = Handler::new(&world, "custom-confides", move |event| {
@@ -253,12 +250,17 @@ fn what_custom_resources_say_in_confidence_is_used_within_one_execution() {
     assert_eq!(given(&world, "/confides/other"), format!("{plain}-2"));
     at_rest(&world, plain);
 
-    // The handler does not run, so the secret is not known and is left out of the patch. If it would have to be
-    // sent, the run is refused, and the error says what to do.
+    // The handler does not run, so the secret comes from the attribute store.
     handler.take();
     world.deploy(app(2, "a:", "second"));
     assert_eq!(given(&world, "/confides/own"), format!("a:{plain}-2"));
-    let cause = world.try_deploy(app(2, "b:", "second")).refused("IntrinsicResolutionRefusalError");
+    world.deploy(app(2, "b:", "second"));
+    assert_eq!(given(&world, "/confides/own"), format!("b:{plain}-2"));
+
+    // Another stack gets it only in the execution in which the handler runs.
+    let late =
+        Stack::with("ListensLate", &json!({"Other": shown("/confides/late", &import("confides:password"))}));
+    let cause = world.try_deploy(late).refused("IntrinsicResolutionRefusalError");
     says(&cause, &["Password", "Custom::Secret", "one execution"]);
     assert_eq!(handler.take(), [""; 0]);
     world.deploy(app(3, "b:", "second"));
@@ -287,27 +289,6 @@ fn only_a_run_that_calls_handlers_looks_for_what_they_have_left() {
     };
     assert_eq!([looks(1, "a"), looks(1, "b"), looks(2, "b")], [true, false, true]);
     world.destroy("Tidy");
-}
-
-#[test]
-fn what_is_kept_of_executions_that_ended_is_swept() {
-    let world = world_with_time_limit(TIME_LIMIT);
-    let api = world.aws.api();
-    let run = world.deploy(Stack::with("Swept", &json!({"P": shown("/swept", &json!("v"))})));
-    // The first parameter is from a process that died between an answer and the end of its run. The execution
-    // of the other one is not known to have ended.
-    for name in [run.name(), "some_5Fother"] {
-        let name = format!("/cdkd/noecho/deploy/{name}/0123");
-        let input = json!({"Name": name, "Type": "SecureString", "Value": "{}"});
-        api.json(Json::Ssm, "PutParameter", &input).unwrap();
-    }
-    api.invoke("cdkd-save-state", &json!({"action": "sweep"})).unwrap();
-    let request = json!({"Path": "/cdkd/noecho", "Recursive": true});
-    let kept = api.json(Json::Ssm, "GetParametersByPath", &request).unwrap();
-    assert_eq!(kept["Parameters"].as_array().unwrap().len(), 1, "{kept}");
-    let other = kept["Parameters"][0]["Name"].as_str().unwrap();
-    assert_eq!(other, "/cdkd/noecho/deploy/some_5Fother/0123");
-    api.json(Json::Ssm, "DeleteParameter", &json!({"Name": other})).unwrap();
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn a_release_with_a_drawn_name_is_refused_until_the_app_has_the_literal() {
 }
 
 #[test]
-fn the_source_of_a_drawn_name_remains_with_cloudformation_until_it_changes() {
+fn the_source_of_a_drawn_name_remains_with_cloudformation_through_its_updates() {
     let world = world();
     let name = "DrawnRemains";
     let mut template = drawn_table();
@@ -74,11 +74,15 @@ fn the_source_of_a_drawn_name_remains_with_cloudformation_until_it_changes() {
     take_over(&world, name);
     template["Resources"]["Table"]["Properties"]["TableName"] = json!(world.physical_id(name, "Table"));
     template["Resources"]["Lookup"]["Properties"]["Round"] = json!("2");
-    let told = document(&world, &plan(&world, Stack::new(name, &template)), "result.json");
-    assert!(told.contains("leaves it for this update"), "{told}");
+
     world.deploy(Stack::new(name, &template));
-    assert_ne!(value(&world, name, "Password"), password);
-    assert_eq!(settled(world.aws.api(), name), None);
+    let updated = value(&world, name, "Password");
+    assert_ne!(updated, password);
+    assert_eq!(world.find(updated.as_str().unwrap()), [""; 0]);
+
+    give_back(&world, name);
+    take_over(&world, name);
+    assert_eq!(value(&world, name, "Password"), updated);
 }
 
 #[test]

@@ -180,7 +180,13 @@ impl Team {
         let stacks = self.account.stacks()?;
         let release: Vec<&str> =
             ["release", "--yes"].into_iter().chain(stacks.iter().map(String::as_str)).collect();
-        self.account.run(&release)?;
+
+        // The first release has to create the deployment to the bucket again. From then on, that remains with CloudFormation.
+        if let Err(refusal) = self.account.run(&release) {
+            let hints = refusal.split("`--recreate ").skip(1).filter_map(|rest| rest.split('`').next());
+            let accepted = hints.filter(|path| path.contains("Pages")).flat_map(|path| ["--recreate", path]);
+            self.account.run(&release.iter().copied().chain(accepted).collect::<Vec<_>>())?;
+        }
         self.account.run(&["adopt", "--yes"])?;
         let mut after = self.account.snapshot()?;
         let differences = equal::differences_of(&self.deployed, &after, &self.account.endpoints);

@@ -1,5 +1,6 @@
 //! Gives a template what it lacks without its app: code, handlers, nested templates, and what it looks up in the account.
 
+use cdkd_core::resource_types::{SecondCreate, second_create};
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_test_support::picture::Picture;
@@ -15,16 +16,21 @@ const HANDLER: &str = "stand-in-handler";
 const ZONE: &str = "stand-in-zone";
 const PLACE: &str = "us-east-1:123456789012";
 
-/// Each create draws new values. The physical id keeps them for updates, without showing them.
-const HANDLER_CODE: &str = "import cfnresponse, json, uuid
+/// Each create draws new values. The physical id keeps them for updates, without showing them. The version of a parameter counts the
+/// creates of a resource, and a second one fails unless the real handler is known to bear it.
+const HANDLER_CODE: &str = "import boto3, cfnresponse, json, uuid
 def handler(event, context):
+    if event['RequestType'] == 'Create' and 'StandInOnce' in event['ResourceProperties']:
+        counter = '/creates/' + event['LogicalResourceId']
+        if boto3.client('ssm').put_parameter(Name=counter, Type='String', Value='-', Overwrite=True)['Version'] > 1:
+            return cfnresponse.send(event, context, 'FAILED', {}, 'twice', reason='it exists already')
     name = event.get('PhysicalResourceId') or uuid.uuid4().hex
     drawn = 'sample' + uuid.uuid5(uuid.NAMESPACE_URL, name).hex[:6]
     data = json.dumps(event['ResourceProperties']['StandInData']).replace('sample', drawn)
     cfnresponse.send(event, context, 'SUCCESS', json.loads(data), name)
 ";
 
-/// Hides what the handler has drawn in the settings of resources, because a release makes custom resources anew. Names stay.
+/// Hides what the handler has drawn in the settings of resources, because a release makes harmless custom resources anew. Names stay.
 pub fn without_drawn_values(mut picture: Picture) -> Picture {
     let Ok(drawn) = Regex::new(r"sample[0-9a-f]{6}|\b[0-9a-f]{32}\b") else { return picture };
 
@@ -69,6 +75,9 @@ pub fn prepare(mut template: Value) -> Prepared {
                 nested.insert(key, nested_template(properties.get("Parameters"), &attributes));
             }
             _ if properties.contains_key("ServiceToken") => {
+                if second_create(&type_name, &properties.clone().into()) != SecondCreate::Harmless {
+                    properties.insert("StandInOnce".to_owned(), json!("yes"));
+                }
                 properties["ServiceToken"] = json!(format!("arn:aws:lambda:{PLACE}:function:{HANDLER}"));
                 properties.insert("StandInData".to_owned(), attributes.into());
             }
@@ -212,6 +221,9 @@ fn surroundings(uses: &Uses) -> Value {
         json!({ "Type": "AWS::Route53::HostedZone", "Properties": { "Name": "example.com" } });
     template["Resources"]["Sample"] = template["Resources"]["Role"].clone();
     template["Resources"]["Sample"]["Properties"]["RoleName"] = json!("sample");
+    let counting = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Allow", "Action": "ssm:PutParameter", "Resource": "*" }] });
+    template["Resources"]["Role"]["Properties"]["Policies"] =
+        json!([{ "PolicyName": "count", "PolicyDocument": counting }]);
     template["Outputs"]["Zone"] = json!({ "Value": { "Ref": "Zone" }, "Export": { "Name": ZONE } });
     for (number, name) in uses.stored.iter().filter(|name| !name.starts_with("/aws/")).enumerate() {
         let properties = json!({ "Name": name, "Type": "String", "Value": sample(name) });

@@ -8,7 +8,9 @@ use cdkd_aws::providers::custom;
 use cdkd_core::Result;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
+use cdkd_core::secrets::attribute_store::KeptResponse;
 use cdkd_core::services::Operation;
 use serde_json::Value;
 
@@ -34,6 +36,10 @@ impl<'s> CustomProvider<'s> {
         response: ProviderResult<Progress>,
     ) -> Result<ProviderResult<Progress>> {
         let secrets = &self.context.secrets;
+        if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
+            self.read_secrets_of_functions().await?;
+        }
+
         let mut progress = match secrets.gated(response, |progress| secrets.status(progress)) {
             Ok(progress) => progress,
             refused => return Ok(refused),
@@ -48,12 +54,34 @@ impl<'s> CustomProvider<'s> {
 
         if let Some(data) = progress.model.take()
             && let Some(call) = call.filter(|call| call.intent.operation != Operation::Delete)
+            && let Some(state) = call.intent.new_state()
         {
             let address = Address::from_call(call, progress.identifier.as_ref());
             let store = self.context.attribute_store(address);
-            progress.model = Some(secrets.data(data, &self.context.flow(address), &store).await?);
+            let response = Response {
+                state,
+                used: &call.intent.used_attributes,
+                place: KeptResponse { call: &call.intent.client_token, store: &store },
+                execution: &self.context.session.run.execution,
+            };
+            progress.model = Some(secrets.data(data, &self.context.flow(address), &response).await?);
         }
         Ok(Ok(progress))
+    }
+
+    /// Reads the secrets in the environments of the stack's functions, which a handler may repeat.
+    async fn read_secrets_of_functions(&self) -> Result<()> {
+        let mut functions = Vec::new();
+        for (_, state) in self.context.record.borrow().resource_states() {
+            if state.properties().get("Environment").is_some() {
+                functions.push(state.lifted());
+            }
+        }
+
+        for secret in functions.iter().flat_map(cdkd_core::value::Node::secrets) {
+            self.context.secrets.reader.try_read([secret]).await?;
+        }
+        Ok(())
     }
 
     async fn progress(
@@ -61,7 +89,7 @@ impl<'s> CustomProvider<'s> {
         call: Option<Sent<'_>>,
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
-        let response = self.handlers.handler_response(request_token, &self.context.session.run).await?;
+        let response = self.handlers.handler_response(request_token).await?;
         self.masked(call, response).await
     }
 

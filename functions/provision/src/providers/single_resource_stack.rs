@@ -18,6 +18,7 @@ use cdkd_core::provider::{
     Address, Intent, Open, Progress, Provider, ProviderKind, ProviderResult, Sent, Status,
 };
 use cdkd_core::references::remains;
+use cdkd_core::run::documents::adoption::ProbedResource;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
 use cdkd_core::state::{Change, ResourceState};
@@ -143,13 +144,46 @@ impl<'s> StackProvider<'s> {
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
         let response = match Call::parse(request_token) {
-            Some(call) => self.remaining(call.address).follow(call).await,
+            Some(begun) => {
+                let mut response = self.remaining(begun.address).follow(begun).await;
+                if let Ok(Progress { model: Some(Value::Object(attributes)), .. }) = &mut response
+                    && let Some(call) = call
+                {
+                    attributes.extend(self.probed_attributes(call, begun.address).await?);
+                }
+                response
+            }
             None => self.context.stacks().follow(request_token).await,
         };
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             self.waiting.borrow_mut().remove(request_token);
         }
         Ok(self.complete(call, response).await)
+    }
+
+    /// Returns the attributes of a remaining custom resource after its update, as they go on record.
+    async fn probed_attributes(
+        &self,
+        call: Sent<'_>,
+        place: remains::Address<'_>,
+    ) -> Result<serde_json::Map<String, Value>> {
+        let mut used = call.intent.used_attributes.clone();
+        if used.is_empty() {
+            return Ok(serde_json::Map::new());
+        }
+        // The resource may have got another logical id since it has remained.
+        for attribute in &mut used {
+            attribute.logical_id = place.logical_id.parse()?;
+        }
+
+        let address = Address::from_call(call, None);
+        let probed = ProbedResource {
+            secret: &place.probe_secret(),
+            attributes: used.iter().collect(),
+            stacks: [].into(),
+            visible: self.context.flow(address).visible,
+        };
+        self.context.secrets.reader.conceal_probes(&probed, &self.context.attribute_store(address)).await
     }
 
     /// Completes a response, and masks the secrets in its message. CloudFormation never shows those to which a template
@@ -200,7 +234,11 @@ impl<'s> StackProvider<'s> {
         if let Some(address) = address
             && intent.operation != Operation::Create
         {
-            return Ok(self.remaining(address).send(&intent, desired).await);
+            let custom = intent.new_state().filter(|_| schema::is_custom(&intent.type_name));
+            let for_handler = custom.and_then(|state| {
+                remains::handler_properties(&state.lifted(), address.stack, &record.borrow())
+            });
+            return Ok(self.remaining(address).send(&intent, for_handler.as_ref().unwrap_or(desired)).await);
         }
         if let Some(address) = handle.as_ref().and_then(|(_, state)| remains::Address::from_state(state)) {
             return Ok(self.remaining(address).refuse_new_wait());

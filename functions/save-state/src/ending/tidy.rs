@@ -11,24 +11,18 @@ use cdkd_core::{Kind, Result};
 
 use crate::each;
 
-/// Deletes the secrets that custom resources have returned, and responses that nobody waits for (requirement S20).
+/// Deletes the responses that nobody waits for (requirement S20).
 /// The next run recovers a call that is still open, so its response stays, for a day at most.
 ///
 /// Fails only with errors that may pass by themselves. After any other, the rest is left to expire.
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
-    let handlers = Handlers::new(invocation);
-    let (kept, responses) =
-        futures::join!(handlers.delete_no_echo_data(run), forget_responses(invocation, run, keys));
-    for outcome in [kept.map(drop), responses] {
-        match outcome {
-            Err(error) if error.kind() == Kind::Retryable => return Err(error),
-            Err(error) => {
-                tracing::warn!(error = error.message(), "the responses of handlers could not be deleted");
-            }
-            Ok(()) => {}
+    match forget_responses(invocation, run, keys).await {
+        Err(error) if error.kind() != Kind::Retryable => {
+            tracing::warn!(error = error.message(), "the responses of handlers could not be deleted");
+            Ok(())
         }
+        outcome => outcome,
     }
-    Ok(())
 }
 
 async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
@@ -47,14 +41,4 @@ async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]
     let done: Vec<&String> =
         responses.iter().filter(|key| !open.contains(key.rsplit('/').next().unwrap_or_default())).collect();
     each(&done, |key| handlers.forget_response(key)).await.into_iter().collect()
-}
-
-/// Deletes the secrets that are kept for executions that have ended.
-pub(crate) async fn delete_secrets_of_ended_runs(invocation: &Invocation) -> Result<()> {
-    for run in Handlers::new(invocation).runs_with_no_echo_data().await? {
-        if invocation.aws.executions.ended(&run.execution).await?.is_some() {
-            Handlers::new(invocation).delete_no_echo_data(&run).await?;
-        }
-    }
-    Ok(())
 }

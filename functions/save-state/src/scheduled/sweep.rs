@@ -23,7 +23,7 @@ use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::ending::abort::{abort_all, close_unfinished, config};
-use crate::ending::tidy::{delete_secrets_of_ended_runs, tidy};
+use crate::ending::tidy::tidy;
 use crate::locking::line;
 use crate::saving::stabilization;
 use crate::scheduled::expiry;
@@ -116,7 +116,6 @@ async fn held_by_executions(
 /// the same.
 async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
     let (held, mut errors) = held_by_executions(invocation, None).await?;
-    errors.extend(delete_secrets_of_ended_runs(invocation).await.err());
     errors.extend(macros::sweep(invocation).await.err());
     errors.extend(line::remove_ended(invocation).await.err());
     errors.extend(stabilization::follow(invocation).await.err());

@@ -2,12 +2,10 @@
 //! bucket there, if `bootstrap` has made one, because a VPC without a way out reaches only the S3 of its own region.
 //!
 //! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
-//! (requirement S20). Data that a handler returns with `NoEcho` is kept for the rest of the execution, in an
-//! encrypted SSM parameter that expires and nowhere else.
+//! (requirement S20).
 //!
 //! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response
-//! objects"; AWS Lambda API Reference, `Invoke`; Amazon SNS API Reference, `Publish`; AWS Systems Manager API
-//! Reference, `PutParameter`.
+//! objects"; AWS Lambda API Reference, `Invoke`; Amazon SNS API Reference, `Publish`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,10 +14,11 @@ use aws_sdk_s3::presigning::PresigningConfig;
 use cdkd_core::arn::Arn;
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::{PhysicalId, Region};
+use cdkd_core::provider::custom_attributes::NO_ECHO;
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Refused, Status, custom};
 use cdkd_core::services::Operation;
 use cdkd_core::timestamp::Timestamp;
-use cdkd_core::value::{MASK, Node};
+use cdkd_core::value::Node;
 use cdkd_core::{Code, Error, Result};
 use cdkd_http as http;
 use cdkd_http::Request;
@@ -27,12 +26,10 @@ use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
 use crate::clients::failure::Failure;
-use crate::clients::ssm::ParameterStore;
 use crate::providers::cloud_control::refused;
 use crate::secrets::SecretReader;
-use crate::secrets::no_echo::{KEPT, kept_name, kept_path, name_of};
 use crate::secrets::plaintext::{Plaintext, wipe};
-use crate::settings::{self, Settings};
+use crate::settings;
 use crate::store::buckets::Bucket;
 use crate::store::stack::Run;
 use crate::{Invocation, clients};
@@ -44,11 +41,6 @@ const RESPONSES: &str = "answers/";
 const LIMIT: usize = 4096;
 /// The maximum length of a physical id in characters.
 const LONGEST_ID: usize = 1024;
-/// How long `NoEcho` data is kept at most. No execution needs it longer.
-const EXPIRES: Duration = Duration::from_hours(24);
-/// How many parameters one request deletes.
-const AT_ONCE: usize = 10;
-
 /// A request to a handler. In the journal it takes the place of a request token of Cloud Control, in the form
 /// `answer:{operation}:{deadline}:{key}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,7 +189,7 @@ impl<'i> Handlers<'i> {
 
         // The handler may have been asked before and may have answered since. Then it is not invoked a second
         // time.
-        let known = self.read_handler_response(&ticket, run).await?;
+        let known = self.read_handler_response(&ticket).await?;
         if known.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             return Ok(known);
         }
@@ -228,17 +220,17 @@ impl<'i> Handlers<'i> {
     }
 
     /// Checks whether a handler has answered.
-    pub async fn handler_response(&self, request_token: &str, run: &Run) -> Result<ProviderResult<Progress>> {
+    pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
         let ticket = Ticket::parse(request_token).ok_or_else(|| {
             Error::new(
                 Code::InvalidState,
                 format!("`{request_token}` does not identify a response of a handler"),
             )
         })?;
-        self.read_handler_response(&ticket, run).await
+        self.read_handler_response(&ticket).await
     }
 
-    async fn read_handler_response(&self, ticket: &Ticket, run: &Run) -> Result<ProviderResult<Progress>> {
+    async fn read_handler_response(&self, ticket: &Ticket) -> Result<ProviderResult<Progress>> {
         let progress = |status: Status, identifier: Option<PhysicalId>, model: Option<Value>| {
             Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
         };
@@ -274,11 +266,7 @@ impl<'i> Handlers<'i> {
         }
         let mut data = Value::Object(response.data);
         if response.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
-            self.keep(run, ticket.call(), &data).await?;
-            let masked = data.as_object().into_iter().flatten();
-            let masked: Map<String, Value> = masked.map(|(name, _)| (name.clone(), json!(MASK))).collect();
-            wipe(&mut data);
-            data = Value::Object(masked);
+            data[NO_ECHO] = json!(true);
         }
         Ok(progress(Status::Success, response.physical_id, Some(data)))
     }
@@ -333,75 +321,6 @@ impl<'i> Handlers<'i> {
         };
         http::send(&config, Some("lambda"), request, http::json_error).await.map(drop)
     }
-
-    /// Returns a client of Systems Manager in the region of the functions.
-    fn ssm(&self) -> ParameterStore {
-        ParameterStore::new(&self.0.aws.config, &self.0.settings.region)
-    }
-
-    async fn keep(&self, run: &Run, client_token: &str, data: &Value) -> Result<()> {
-        let policies = json!([{
-            "Type": "Expiration",
-            "Version": "1.0",
-            "Attributes": { "Timestamp": settings::iso_8601(settings::now() + EXPIRES) },
-        }]);
-        let mut input = json!({
-            "Name": kept_name(run, client_token),
-            "Description": "What a custom resource said in confidence, for the execution under way",
-            "Type": "SecureString",
-            // Only parameters of this tier can expire.
-            "Tier": "Advanced",
-            "Policies": policies.to_string(),
-            "Overwrite": true,
-        });
-        input["Value"] = data.to_string().into();
-        let response = self.ssm().call::<Value>("PutParameter", &input).await;
-        wipe(&mut input);
-        response
-            .map(drop)
-            .map_err(|failure| failure.into_error("store the `NoEcho` response of a custom resource"))
-    }
-
-    /// Deletes the `NoEcho` data of an execution. Returns the number of deleted parameters.
-    pub async fn delete_no_echo_data(&self, run: &Run) -> Result<usize> {
-        let names = self.kept(&kept_path(run)).await?;
-        let client = self.ssm();
-        for some in names.chunks(AT_ONCE) {
-            let response = client.call::<Value>("DeleteParameters", &json!({ "Names": some })).await;
-            response
-                .map_err(|failure| failure.into_error("delete the `NoEcho` responses of custom resources"))?;
-        }
-        Ok(names.len())
-    }
-
-    /// Returns the runs whose `NoEcho` data still exists.
-    pub async fn runs_with_no_echo_data(&self) -> Result<Vec<Run>> {
-        let names = self.kept(&format!("{KEPT}/")).await?;
-        let Settings { account, region, .. } = &*self.0.settings;
-        let of: BTreeSet<(&str, String)> = names
-            .iter()
-            .filter_map(|name| {
-                let mut parts = name.strip_prefix(KEPT)?.split('/').skip(1);
-                Some((parts.next()?, name_of(parts.next()?)?))
-            })
-            .collect();
-        let run = |(operation, name): (&str, String)| {
-            let partition = region.partition().name;
-            Run::of_execution(&format!(
-                "arn:{partition}:states:{region}:{account}:execution:cdkd-{operation}:{name}"
-            ))
-        };
-        Ok(of.into_iter().filter_map(run).collect())
-    }
-
-    /// Lists the names of the parameters below a path, without decrypting their values.
-    async fn kept(&self, path: &str) -> Result<Vec<String>> {
-        let input = json!({ "Path": path, "Recursive": true, "WithDecryption": false });
-        let found = self.ssm().list("GetParametersByPath", input).await;
-        let found =
-            found.map_err(|failure| failure.into_error("list the `NoEcho` responses of custom resources"))?;
-        Ok(found.into_iter().map(|parameter| parameter.name).collect())
-    }
 }
 
 /// Returns a URL to which a handler can send its response without credentials. It is valid for the longest time
@@ -446,7 +365,6 @@ fn not_asked(error: Error) -> Box<Refused> {
 mod tests {
     use super::*;
     use crate::clients::tests::scripted;
-    use crate::secrets::no_echo::segment;
 
     fn run(name: &str) -> Run {
         let arn = format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}");
@@ -494,19 +412,6 @@ mod tests {
             query.contains("X-Amz-SignedHeaders=host") && query.contains("X-Amz-Expires=3900"),
             "{query}"
         );
-    }
-
-    #[test]
-    fn what_is_kept_has_a_name_that_ssm_takes() {
-        let name = "nightly_1~2 (é).a-b";
-        assert_eq!(
-            kept_name(&run(name), "ab01"),
-            "/cdkd/noecho/deploy/nightly_5F1_7E2_20_28_C3_A9_29.a-b/ab01"
-        );
-        assert_eq!(name_of(&segment(name)).as_deref(), Some(name));
-        for segment in ["a_", "a_ZZ", "a_C3"] {
-            assert_eq!(name_of(segment), None, "{segment}");
-        }
     }
 
     #[test]

@@ -106,6 +106,8 @@ impl RemainingResource<'_> {
         let logical_id = self.address.logical_id;
         let call = mark(&intent.client_token);
         let mut own = self.stacks.template(intent, desired);
+        self.address.add_probes(&mut own, &intent.used_attributes);
+
         loop {
             let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
             else {

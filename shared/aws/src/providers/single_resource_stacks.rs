@@ -15,8 +15,8 @@ use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::Operation;
 use cdkd_core::stack_plan::{PropertyChange, RequiredChange, check_identity};
+use cdkd_core::state::ResourceState;
 use cdkd_core::state::tree::NESTED;
-use cdkd_core::state::{Change, ResourceState};
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Request;
@@ -293,11 +293,7 @@ impl SingleResourceStacks<'_> {
     /// Returns the template of the stack that has the resource of a call.
     pub(super) fn template(&self, intent: &Intent, desired: &Value) -> Value {
         let schema = schema_of(&intent.type_name).unwrap_or_default();
-        let state = intent.then.iter().find_map(|change| match change {
-            Change::Put { state, .. } => Some(state.clone()),
-            _ => None,
-        });
-        let state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
+        let state = intent.new_state().cloned().unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
         single_resource_stack::template(&schema, &self.key.stack, &intent.address, &state, desired)
     }
 

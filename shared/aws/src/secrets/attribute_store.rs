@@ -10,8 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use cdkd_core::Result;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::run::documents::adoption::ProbedResource;
 use cdkd_core::secrets::attribute_store::AttributeStore;
+use cdkd_core::secrets::attribute_store::is_kept_on_suspicion;
 use cdkd_core::secrets::redactor::SecretFlow;
 use cdkd_core::value::{Node, Text};
 use serde_json::{Map, Value, json};
@@ -24,9 +26,15 @@ const MISSING: &str = "ResourceNotFoundException";
 
 impl SecretReader {
     /// Moves the secrets in the data of a handler to a store, and returns the data with references to them.
-    pub async fn conceal_data(&self, mut data: Value, flow: &SecretFlow, store: &str) -> Result<Value> {
+    pub async fn conceal_data(
+        &self,
+        mut data: Value,
+        flow: &SecretFlow,
+        response: &Response<'_>,
+    ) -> Result<Value> {
         let redactor = self.redactor_for(flow);
-        let concealed = self.edit_store(store, |store| store.conceal_secrets(&data, &redactor)).await;
+        let concealed =
+            self.edit_store(response.place.store, |store| response.conceal(&data, &redactor, store)).await;
         wipe(&mut data);
         concealed
     }
@@ -36,13 +44,13 @@ impl SecretReader {
         &self,
         attributes: &Node,
         flow: &SecretFlow,
-        store: &str,
+        response: &Response<'_>,
     ) -> Result<Option<Map<String, Value>>> {
         if !self.try_read(attributes.secrets()).await? {
             return Ok(None);
         }
         let data = self.value(attributes, &BTreeMap::new())?;
-        Ok(self.conceal_data(data, flow, store).await?.as_object().cloned())
+        Ok(self.conceal_data(data, flow, response).await?.as_object().cloned())
     }
 
     /// Reads the attributes of an adopted resource, and moves to a store what may not go on record.
@@ -52,8 +60,19 @@ impl SecretReader {
         store: &str,
     ) -> Result<Map<String, Value>> {
         let place = (self.region.clone(), probed.secret.to_owned(), None, None);
+        // Each update of a remaining resource gives the secret a new value.
+        self.whole.borrow_mut().remove(&place);
         let fetched = self.secret(&place, probed.secret).await?;
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
+    }
+
+    /// Returns a text with the values of its attributes. It fails for any that is not only kept on suspicion.
+    pub async fn reveal(&self, text: &Text) -> Result<String> {
+        if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
+            return Err(super::masked(secret));
+        }
+        self.read_secrets(text.secrets()).await?;
+        self.text(text, &BTreeMap::new())
     }
 
     /// Reads the attributes in a text, and returns that in Base64.

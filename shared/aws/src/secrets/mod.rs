@@ -10,7 +10,6 @@
 
 mod attribute_store;
 mod comparison;
-pub(crate) mod no_echo;
 pub mod plaintext;
 pub mod secret_values;
 
@@ -21,7 +20,7 @@ use std::rc::Rc;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, PhysicalId, Region, ResourceType};
 use cdkd_core::run::stack::{BoundStack, StackInputs};
-use cdkd_core::secrets::attribute_store::text_to_encode;
+use cdkd_core::secrets::attribute_store::{AttributeStore, KeptResponse, text_to_encode};
 use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor, SecretFlow};
 use cdkd_core::secrets::reference::{self, Reference};
@@ -51,8 +50,8 @@ pub struct SecretReader {
     account: Account,
     /// The region of the stack.
     region: Region,
-    /// The region of the functions.
-    home: Region,
+    /// The attribute stores that the stack had when the invocation began.
+    own_stores: BTreeSet<String>,
     run: Run,
     known: RefCell<BTreeMap<Asked, Rc<Fetched>>>,
     /// The secrets of Secrets Manager as a whole, because several keys of one secret may be used.
@@ -72,12 +71,12 @@ struct Fetched {
 type Whole = (Region, String, Option<String>, Option<String>);
 
 impl SecretReader {
-    pub fn new(invocation: &Invocation, run: &Run, region: &Region) -> Self {
+    pub fn new(invocation: &Invocation, run: &Run, region: &Region, record: &Record) -> Self {
         Self {
             aws: Rc::clone(&invocation.aws),
             account: invocation.settings.account.clone(),
             region: region.clone(),
-            home: invocation.settings.region.clone(),
+            own_stores: record.attribute_stores(),
             run: run.clone(),
             known: RefCell::default(),
             whole: RefCell::default(),
@@ -141,7 +140,7 @@ impl SecretReader {
             return self.encode(&text).await;
         }
         if let Some(minted) = secret.minted.as_ref().filter(|minted| schema::is_custom(&minted.type_name)) {
-            return self.no_echo_attribute(minted).await;
+            return self.no_echo_attribute(minted, self.region_of(secret)?).await;
         }
         if let Some(minted) = &secret.minted {
             return self.minted(minted, &self.region_of(secret)?).await;
@@ -209,10 +208,10 @@ impl SecretReader {
         Ok(fetched)
     }
 
-    /// Returns an attribute that a custom resource has returned with `NoEcho` earlier in this execution
+    /// Returns an attribute that a custom resource has returned with `NoEcho`. Another stack gets it only in the same execution
     /// (`docs/internals/decisions/read-generated-secrets-when-needed.md`).
-    async fn no_echo_attribute(&self, minted: &GeneratedSecret) -> Result<Fetched> {
-        let GeneratedSecret { type_name, identifier: call, attribute } = minted;
+    async fn no_echo_attribute(&self, minted: &GeneratedSecret, region: Region) -> Result<Fetched> {
+        let GeneratedSecret { type_name, identifier, attribute } = minted;
         let gone = || {
             Error::new(
                 Code::IntrinsicResolutionRefusalError,
@@ -228,15 +227,18 @@ impl SecretReader {
             )
             .detail("attribute", attribute.as_str())
         };
-        if call.is_empty() {
+
+        let KeptResponse { call, store: name } = KeptResponse::parse(identifier).ok_or_else(gone)?;
+        let store = match self.secret(&(region, name.to_owned(), None, None), attribute).await {
+            Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
+            fetched => AttributeStore::new(name, fetched?.plain.reveal()),
+        };
+        let (execution, kept) = store.response(call).ok_or_else(gone)?;
+        if execution != self.run.execution && !self.own_stores.contains(name) {
             return Err(gone());
         }
-        let name = no_echo::kept_name(&self.run, call);
-        let kept = match parameter(&self.aws, &self.home, &name, true, attribute).await {
-            Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
-            kept => Plaintext::new(kept?.value),
-        };
-        let mut data: Value = serde_json::from_str(kept.reveal()).unwrap_or_default();
+
+        let mut data: Value = serde_json::from_str(kept).unwrap_or_default();
         let plain = schema::attribute(type_name, &data, attribute).map(text);
         wipe(&mut data);
         plain.map(|plain| Fetched { plain: Plaintext::new(plain), version: None }).ok_or_else(gone)

@@ -230,7 +230,9 @@ fn place(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Opt
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
     // An attribute store also has values that are no secrets, and that their handler may return again.
-    if secret.minted.is_some() || attribute_store::is_kept(secret) {
+    if secret.minted.is_some()
+        || attribute_store::is_kept(secret) && !attribute_store::is_kept_credential(secret)
+    {
         return Ok(None);
     }
     // Text that does not have the form of a reference was never resolved.

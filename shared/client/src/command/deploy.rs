@@ -16,6 +16,7 @@ use clap::Args;
 use crate::approve::{Approver, deploy, level};
 use crate::config::Config;
 use crate::follow::follow;
+use crate::outputs::reveal;
 use crate::plan::Plan;
 use crate::request::{PlanArguments, Request, StackSelection};
 use crate::settings::write;
@@ -155,9 +156,7 @@ impl Deploy {
 
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         self.has_run.set(true);
-        let outputs = show::outputs_of_stacks(&ended.view);
-        let written =
-            self.outputs_file.as_ref().map_or(Ok(()), |file| write(file, &format!("{outputs:#}\n")));
+        let written = self.write_outputs(ended.view.clone(), &request.client, terminal).await;
         if let Some(error) = ended.error {
             // What became of each stack stands before the reason, which is the last thing that people see.
             terminal.note(show::summary(&ended.view, terminal).trim_end());
@@ -166,6 +165,21 @@ impl Deploy {
         }
         terminal.print(&show::result(&ended, config.json, terminal));
         written.map(|()| Some((request.client, ended.view)))
+    }
+
+    async fn write_outputs(
+        &self,
+        mut result: ResultView,
+        client: &Client,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        let Some(file) = &self.outputs_file else { return Ok(()) };
+
+        for stack in &mut result.stacks {
+            let values = stack.outputs.iter_mut().flat_map(|outputs| outputs.values_mut());
+            reveal(values, &stack.summary.region, client, terminal).await;
+        }
+        write(file, &format!("{:#}\n", show::outputs_of_stacks(&result)))
     }
 
     /// Returns `None` for an app without stacks, if that is to be no error.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_client::{Error, Result};
+use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
+use cdkd_core::name::Region;
+use cdkd_core::secrets::attribute_store::{is_kept_on_suspicion, pieces};
 use clap::Args;
 use serde_json::{Map, Value};
 
@@ -47,7 +49,8 @@ impl Outputs {
             let key = client.find_stack(stack, region.as_deref()).await?;
             // The form of the result must not depend on how many stacks a pattern finds.
             let before = if is_pattern(&self.stack) { format!("{stack}.") } else { String::new() };
-            let own = client.record(&key).await?.outputs_of_template();
+            let mut own = client.record(&key).await?.outputs_of_template();
+            reveal(own.values_mut(), &key.region, &client, terminal).await;
             outputs.extend(own.into_iter().map(|(name, value)| (format!("{before}{name}"), value)));
         }
         let lines = match (config.json && !config.print, self.env) {
@@ -59,6 +62,25 @@ impl Outputs {
             terminal.print(&line);
         }
         Ok(())
+    }
+}
+
+/// Reads the attributes in some outputs that are hidden only because an adoption could not tell whether they are secrets.
+pub async fn reveal(
+    outputs: impl Iterator<Item = &mut Value>,
+    region: &Region,
+    client: &Client,
+    terminal: &Terminal,
+) {
+    for output in outputs {
+        let Value::String(text) = output else { continue };
+        for secret in pieces(text).secrets().filter(|secret| is_kept_on_suspicion(secret)) {
+            match Box::pin(client.read_secret(secret, region)).await {
+                Ok(plain) => *text = text.replace(&secret.token, &plain),
+                Err(error) => terminal
+                    .warn(&format!("an output has a reference in the place of its value: {}", error.message)),
+            }
+        }
     }
 }
 

@@ -10,7 +10,9 @@ use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::release::RecreatedCustomResource;
 use cdkd_core::release::{Deployed, HandBack};
+use cdkd_core::resource_types::{SecondCreate, second_create};
 use cdkd_core::revision::restore::LossReport;
 use cdkd_core::schema::{is_custom, is_expanded};
 use cdkd_core::text::several;
@@ -37,6 +39,9 @@ pub struct Release {
     /// Releases the stacks even if other cdkd stacks import from them. Those import from CloudFormation afterwards
     #[arg(long, conflicts_with = "resources")]
     alone: bool,
+    /// Accepts that CloudFormation sends a second `Create` to the handler of this custom resource
+    #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "resources")]
+    recreate: Vec<String>,
     /// Shows only what would change
     #[arg(long)]
     dry_run: bool,
@@ -72,10 +77,14 @@ impl Release {
 
         let mut plans: BTreeMap<&RecordKey, Vec<HandBack>> = BTreeMap::new();
         let mut on_record = Vec::new();
+        let mut obstacles = Vec::new();
+        let mut at_risk = Vec::new();
         for key in &keys {
-            let plan = client.plan_release(key).await?;
+            let plan = client.draft_release(key, &mut obstacles).await?;
             for plan in &plan {
-                terminal.print(&described(plan));
+                let risky = risky_handlers(&client, plan).await?;
+                terminal.print(&described(plan, &risky));
+                at_risk.extend(risky.into_iter().map(|resource| resource.name));
             }
             // An earlier try may have come so far that cdkd has forgotten the stack.
             if !plan.is_empty() || client.record(key).await.is_ok() {
@@ -85,15 +94,21 @@ impl Release {
                 plans.insert(key, plan);
             } else if client.in_cloudformation(key).await? == InCloudFormation::BeingAdopted {
                 terminal.print(&format!("{key}: the adoption is undone, and CloudFormation gets its template and its stack policy back"));
-            } else if self.dry_run {
+            } else if self.dry_run && obstacles.is_empty() {
                 terminal.print(&format!("CloudFormation has the resources of {key} already. A release finishes what is left to do."));
             }
         }
         let consumers = consumers(&client, on_record.iter().copied(), &keys).await?;
-        check_consumers(&consumers, self.alone, terminal)?;
-        refuse_producers(&client, plans.values().flatten(), &keys).await?;
-        let question = format!("Give {} back to CloudFormation?", self.stacks.join(", "));
         let all: Vec<&HandBack> = plans.values().flatten().collect();
+        obstacles.extend(check_consumers(&consumers, self.alone, terminal).err());
+        obstacles.extend(refuse_producers(&client, plans.values().flatten(), &keys).await.err());
+        obstacles.extend(client.obstacles_of_release(&all, &self.recreate).await?);
+        cdkd_client::refuse_release(obstacles)?;
+
+        let mut question = format!("Give {} back to CloudFormation?", self.stacks.join(", "));
+        if !at_risk.is_empty() {
+            question = format!("The second create of {} may lose data. {question}", at_risk.join(", "));
+        }
         let mut forget = StartDestroy {
             stacks: on_record.iter().map(|key| key.stack.to_string()).collect(),
             region: Some(region.to_string()),
@@ -109,21 +124,24 @@ impl Release {
             if self.dry_run {
                 terminal.print(&format!("{message}: add `--plan {id}` to the command"));
             } else if !saved_plans::can_be_confirmed(self.yes, terminal) {
-                let alone = if self.alone { " --alone" } else { "" };
-                let command =
-                    format!("cdkdctl release {} --region {region}{alone} --yes", self.stacks.join(" "));
+                let mut flags = vec![format!("--region {region}")];
+                flags.extend(self.alone.then(|| "--alone".to_owned()));
+                flags.extend(
+                    self.recreate.iter().map(|name| format!("--recreate {}", crate::print::quoted(name))),
+                );
+                let command = format!("cdkdctl release {} {} --yes", self.stacks.join(" "), flags.join(" "));
                 return Err(saved_plans::refusal(&message, &command, Some(&id)));
             }
             forget.plan_id = Some(id);
         }
         if self.dry_run {
-            return client.check_release(&all).await;
+            return Ok(());
         }
         if !self.yes && !terminal.confirm(&question)? {
             return Ok(());
         }
         let begin = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
-        client.import_stacks(&all, begin).await?;
+        client.import_stacks_recreating(&all, &self.recreate, begin).await?;
         for (key, plan) in &plans {
             let now = client.plan_release(key).await?;
             if !now.is_empty() && now != *plan {
@@ -306,7 +324,7 @@ async fn refuse_producers(
     Ok(())
 }
 
-fn described(plan: &HandBack) -> String {
+fn described(plan: &HandBack, risky: &[RecreatedCustomResource]) -> String {
     let moved = Deployed::of_template(&plan.template).map_or(0, |deployed| deployed.moved.len());
     let count = plan.imported.len() + moved;
     let mut lines =
@@ -315,20 +333,36 @@ fn described(plan: &HandBack) -> String {
         lines.push("  and creates these again:".to_owned());
     }
     lines.extend(plan.anew.iter().map(|(id, type_name)| {
-        let effect = if is_expanded(type_name) {
+        let risky = risky.iter().find(|resource| resource.logical_id == *id);
+        let effect = if risky.is_some() {
+            "its handler runs again, and may return other values  ! may lose data"
+        } else if is_expanded(type_name) {
             // The new policy has the same name, and takes the place of the old one.
             "replaces the old one without an interruption"
         } else if is_custom(type_name) {
-            "its handler runs again, and may return other values; the old one stays in AWS"
+            "its handler runs again, which is known to do no harm"
         } else {
             "the old one stays in AWS"
         };
-        let path = plan.template["Resources"][id.as_str()]["Metadata"]["aws:cdk:path"].as_str();
-        let name =
-            cdkd_core::text::one_line(path.map_or(id.as_str(), |path| path.trim_end_matches("/Resource")));
+        let name = cdkd_core::text::one_line(risky.map_or(id, |resource| &resource.name));
         format!("  + {name}  {type_name}  {effect}")
     }));
     lines.join("\n")
+}
+
+/// Returns the custom resources whose second create is not known to be harmless.
+async fn risky_handlers(client: &Client, plan: &HandBack) -> Result<Vec<RecreatedCustomResource>> {
+    let mut resources = plan.recreated_custom_resources();
+    if !resources.is_empty() {
+        let record = client.record(&plan.key).await?;
+        resources.retain(|resource| {
+            let state = record.view(&resource.logical_id);
+            state.is_none_or(|state| {
+                second_create(state.type_name(), state.properties()) != SecondCreate::Harmless
+            })
+        });
+    }
+    Ok(resources)
 }
 
 /// Gives each stack the template of its app, producers first.

@@ -13,19 +13,29 @@ use crate::Client;
 use crate::error::Result;
 
 impl Client {
-    pub(super) async fn check_drawn_names(&self, plans: &[&HandBack]) -> Result<()> {
+    pub(super) async fn obstacles_of_handlers(
+        &self,
+        plans: &[&HandBack],
+        accepted: &[String],
+    ) -> Result<Vec<crate::Error>> {
         if !plans.iter().flat_map(|plan| &plan.anew).any(|(_, type_name)| schema::is_custom(type_name)) {
-            return Ok(());
+            return Ok(Vec::new());
         }
 
         let mut by_region: BTreeMap<&Region, Vec<_>> = BTreeMap::new();
         for plan in plans {
             by_region.entry(&plan.key.region).or_default().push((*plan, self.record(&plan.key).await?));
         }
+
+        let mut obstacles = Vec::new();
         for stacks in by_region.values() {
-            release::check_drawn_names(stacks, &self.foreign_reads(stacks).await?)?;
+            obstacles.extend(release::obstacles_of_handlers(
+                stacks,
+                &self.foreign_reads(stacks).await?,
+                accepted,
+            ));
         }
-        Ok(())
+        Ok(obstacles.into_iter().map(Into::into).collect())
     }
 
     /// Returns what other stacks import or read from these.

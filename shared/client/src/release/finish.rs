@@ -107,7 +107,8 @@ impl ReleasedStack<'_> {
         let message = format!(
             "CloudFormation has imported {self}, but could not give it the template of the app ({reached}): {reasons}"
         );
-        let hint = "resolve this, and run the same command again; do not roll the stack back, because that deletes policies in use";
+        let hint = "CloudFormation has the stack now. If the cause is in AWS, resolve it and run the same command again. If a handler \
+            refuses its second create, let it accept what exists, and run `cdk deploy --no-rollback`. Do not roll the stack back, because that deletes policies in use";
         Err(refused(message).hint(hint))
     }
 }

@@ -13,17 +13,22 @@ use crate::protocol::call::attributes;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
 use crate::references::remains::Address;
+use crate::references::remains::handler_properties;
 use crate::resource_types::OnDemand;
 use crate::resource_types::{CFN_JSON, facts};
+use crate::resource_types::{SecondCreate, second_create};
 use crate::run::documents::adoption::{ProbedAttributes, ProbedResource, warning_of_missing};
 use crate::run::steps::apply::Work;
 use crate::schema;
+use crate::secrets::attribute_store::is_kept;
 use crate::secrets::chance::KnownTexts;
+use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::identity::physical_resources;
 use crate::stack_plan::live::compare::deployed;
 use crate::stack_plan::live::imported::{unconfirmed_properties, with_found_values};
 use crate::stack_plan::{Step, check_id_of_policy};
 use crate::state::{Origin, ResourceState};
+use crate::template::Resource;
 use crate::value::MASK;
 
 /// What is known of a stack that a run takes over from CloudFormation.
@@ -64,6 +69,7 @@ impl Engine<'_> {
         &self,
         step: &Step,
         target: &Target<'_>,
+        resource: &Resource,
         run: &str,
         adoption: Option<Adoption<'_>>,
     ) -> Result<StepEnd> {
@@ -92,7 +98,7 @@ impl Engine<'_> {
         }
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
-            self.complete_adopted(target.address, &mut state, adoption).await?;
+            self.complete_adopted(target.address, resource, &mut state, adoption).await?;
         } else if step.provisioner.has_parts() {
             self.import_parts(step, target, &mut state).await?;
         }
@@ -193,18 +199,59 @@ impl Engine<'_> {
         Ok(())
     }
 
+    /// Whether a custom resource remains, so that a release need not create it a second time.
+    fn remains_for_its_handler(
+        &self,
+        address: &ResourceAddress,
+        resource: &Resource,
+        state: &ResourceState,
+        adoption: Adoption<'_>,
+    ) -> bool {
+        let is_harmless = || {
+            second_create(state.type_name(), state.properties()) == SecondCreate::Harmless
+                && !adoption.stack.name_sources.contains(address)
+        };
+        if !schema::is_custom(state.type_name()) || is_harmless() {
+            return false;
+        }
+
+        // The handler has got a reference in the template as it stands there, but the value of one in a parameter.
+        let lifted = state.lifted();
+        let has_same_references =
+            resource.properties.as_object().into_iter().flatten().all(|(name, expression)| {
+                let secrets =
+                    lifted.pointer(&format!("/{name}")).map(|value| value.secrets()).unwrap_or_default();
+                secrets.iter().filter(|secret| !is_kept(secret)).count()
+                    <= expression.to_string().matches(HEAD).count()
+            });
+
+        let place = adoption.address(address);
+        let record = self.record();
+        let can_remain = has_same_references
+            && Address::parse(&place)
+                .is_some_and(|place| handler_properties(&lifted, place.stack, &record).is_some());
+        if !can_remain {
+            let warning = format!(
+                "`{address}` cannot remain with CloudFormation, because its properties have a secret; a release has to create it again"
+            );
+            self.log.warn(address, warning);
+        }
+        can_remain
+    }
+
     /// Adds what only CloudFormation knows about a resource to its state.
     async fn complete_adopted(
         &self,
         address: &ResourceAddress,
+        resource: &Resource,
         state: &mut ResourceState,
         adoption: Adoption<'_>,
     ) -> Result<()> {
         state.set_protected(adoption.stack.protected.contains(address));
         let remains = has_to_remain(state.type_name(), state.id(), state.properties())
             || adoption.stack.handles.contains(address)
-            // With a reference in the place of a secret, CloudFormation would call the handler.
-            || adoption.stack.name_sources.contains(address) && !deployed(state).to_string().contains(MASK);
+            || self.remains_for_its_handler(address, resource, state, adoption);
+
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(address, warning_of_missing(address, state.type_name(), state.id()));
         } else if remains {
@@ -231,6 +278,7 @@ impl Engine<'_> {
                 "Value".to_owned(),
                 parsed.unwrap_or_else(|| json!(MASK)),
             )]));
+            self.reveal_keys(state).await?;
         }
         Ok(())
     }

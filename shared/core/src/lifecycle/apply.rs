@@ -210,7 +210,7 @@ impl<'d> Deploy<'d> {
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
         let engine = self.engine;
         if step.operation == Operation::Adopt {
-            return engine.adopt(step, target, self.run, self.adoption).await;
+            return engine.adopt(step, target, resource, self.run, self.adoption).await;
         }
 
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
@@ -269,7 +269,10 @@ impl<'d> Deploy<'d> {
         let provider = engine.host.provider(engine.updater(target, state, &target.patch(state)));
 
         // The recursion ends, because `replaceable` clears `may_be_imported`.
-        if target.may_be_imported && engine.ask(|| provider.replaces_in_place(state, &target.desired)).await?
+        // Only the response of a handler shows a replacement, and the old resource stays until the clean-up.
+        if target.may_be_imported
+            && !schema::is_custom(target.type_name())
+            && engine.ask(|| provider.replaces_in_place(state, &target.desired)).await?
         {
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, state)).await;
         }
@@ -491,6 +494,7 @@ impl<'d> Deploy<'d> {
             restores: None,
             keeps_old: self.restoration.is_some() && step.retains(),
             goes_back: self.goes_back,
+            used_attributes: self.used_attributes(step),
         }))
     }
 

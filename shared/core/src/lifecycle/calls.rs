@@ -90,6 +90,7 @@ impl Engine<'_> {
                 return Ok(End::Unfinished);
             }
 
+            super::last_check::check(provider, &request)?;
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
             let gives_permissions = stack_plan::gives_permissions(&request.type_name);

@@ -21,7 +21,7 @@ use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
 use crate::template::macros::Confirmation;
 use crate::timestamp::Timestamp;
-use crate::value::Node;
+use crate::value::{Node, Text};
 
 /// Something for which the lifecycle waits.
 pub type Pending<'a, T> = futures::future::LocalBoxFuture<'a, T>;
@@ -98,6 +98,9 @@ pub trait Host {
 
     /// Deletes an [attribute store](crate::secrets::attribute_store), unless it is gone.
     fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>>;
+
+    /// Returns a text with the values of its attributes that are [kept on suspicion](crate::secrets::attribute_store::is_kept_on_suspicion).
+    fn reveal<'a>(&'a self, text: &'a Text) -> Pending<'a, Result<String>>;
 
     /// Returns the properties whose secrets can still be read.
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;

@@ -233,7 +233,7 @@ impl Engine<'_> {
 }
 
 /// Returns the changes that keep snapshots current, where two records differ only in the stored forms of their sources.
-fn keep_snapshots_current(
+pub(super) fn keep_snapshots_current(
     before: &Record,
     after: &Record,
     is_wanted: &dyn Fn(&ResourceAddress) -> bool,

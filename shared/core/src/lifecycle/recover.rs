@@ -29,7 +29,7 @@ use crate::value::Node;
 
 /// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
-    !unconfirmed(record).is_empty()
+    !unconfirmed(record).is_empty() || !super::exposed::to_correct(record).is_empty()
 }
 
 /// Returns the resources of which the record may not tell the truth, so that AWS has to be asked.
@@ -60,6 +60,7 @@ impl Engine<'_> {
         };
         self.log.plan(calls.iter().map(|intent| (intent.address.clone(), planned(intent))));
 
+        Box::pin(self.correct_attributes()).await?;
         for intent in &calls {
             self.drop_if_taken(intent).await?;
         }

@@ -2,16 +2,21 @@
 //!
 //! Somebody may have deleted that stack, which retains its resources. CloudFormation also gives up a resource that it fails to delete.
 
-use super::engine::Engine;
+use super::engine::{Engine, finish, put};
+use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::name::PhysicalId;
 use crate::protocol::call::End;
 use crate::provider::single_resource_stack::is_needed;
 use crate::provider::{Subject, choose};
-use crate::references::remains::{Address, remains_until_changed};
+use crate::references::remains::{Address, handler_properties};
+use crate::schema;
 use crate::services::{Operation, deletes};
+use crate::stack_plan::Step;
 use crate::state::ResourceState;
 use crate::template::cloudformation_only::WAIT_CONDITION;
+use crate::value::MASK;
 
 impl Engine<'_> {
     /// Returns the state with which cdkd changes or deletes such a resource by itself, or `None` if its stack still has it.
@@ -37,9 +42,59 @@ impl Engine<'_> {
         Ok(Some(state))
     }
 
-    /// Takes a resource out of its stack if it [remains only until it changes](remains_until_changed).
+    /// Takes a custom resource out of its stack before an update that CloudFormation cannot make.
+    pub(super) async fn take_out_for_update(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<End> {
+        let Some(address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
+        else {
+            return Ok(End::Done);
+        };
+
+        let why = if state.properties()["ServiceToken"] != target.desired["ServiceToken"] {
+            "it gets another handler"
+        } else if handler_properties(&target.node(), address.stack, &self.record()).is_none() {
+            "its properties have a secret"
+        } else if state.attributes().values().any(|value| value == MASK) {
+            "it has an attribute that CloudFormation cannot tell"
+        } else {
+            return Ok(End::Done);
+        };
+
+        self.warn_of_leaving(target.address, why);
+        self.take_out_of_stack(state).await
+    }
+
+    /// Prepares the undo of a replacement by a handler. CloudFormation has only the new resource, and an update could give a third one.
+    pub(super) async fn take_out_replacement(&self, step: &Step) -> Result<End> {
+        let id = &step.address;
+        let Some(before) = step.before.as_ref().filter(|before| schema::is_custom(before.type_name())) else {
+            return Ok(End::Done);
+        };
+        let is_replacement = |now: &ResourceState| {
+            now.stack().is_some() && now.id() != before.id() && now.own().undone_by.is_absent()
+        };
+        let Some(mut now) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
+
+        finish!(self.take_out_of_stack(&now).await?);
+        self.warn_of_leaving(id, "its replacement is undone");
+        now.leave_stack();
+        self.change(vec![put(id, now)]).await
+    }
+
+    fn warn_of_leaving(&self, id: &ResourceAddress, why: &str) {
+        self.log.warn(
+            id,
+            format!("`{id}` leaves CloudFormation, because {why}; a release has to create it again"),
+        );
+    }
+
+    /// Takes a custom resource out of its stack, so that cdkd calls its handler.
     pub(super) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
-        let Some(address) = Address::from_state(state).filter(|_| remains_until_changed(state)) else {
+        let Some(address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
+        else {
             return Ok(End::Done);
         };
         if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {
@@ -58,6 +113,9 @@ impl Engine<'_> {
 
 fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     let type_name = state.type_name();
+    if schema::is_custom(type_name) {
+        return false;
+    }
     if operation != Operation::Delete {
         // Only CloudFormation can give a secret to a type for which cdkd calls the service.
         return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();

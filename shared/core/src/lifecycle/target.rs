@@ -15,6 +15,7 @@ use crate::provider::{ProviderKind, Subject, choose, schema_of};
 use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::secrets::placeholders::SecretPlaceholders;
+use crate::secrets::used_attribute::UsedAttribute;
 use crate::services::Operation;
 use crate::stack_plan::{self, PropertyChange, RequiredChange};
 use crate::state::{Change, ProvisionedBy, ResourceState};
@@ -54,6 +55,8 @@ pub(super) struct Target<'a> {
     pub keeps_old: bool,
     /// Whether the properties are those of an earlier deploy, so that what is [irreversible](stack_plan::irreversible) may stay.
     pub goes_back: bool,
+    /// See [`Request::used_attributes`].
+    pub used_attributes: Vec<UsedAttribute>,
 }
 
 /// Returns a value with placeholders for its secrets.
@@ -94,6 +97,7 @@ impl<'a> Target<'a> {
             restores: Some(state),
             keeps_old: false,
             goes_back: true,
+            used_attributes: super::used_attributes::on_record(address, state),
         })
     }
 
@@ -130,6 +134,7 @@ impl<'a> Target<'a> {
             placeholders: self.placeholders.clone(),
             has_new_permissions: self.has_new_permissions,
             has_new_dependencies: self.has_new_dependencies,
+            used_attributes: self.used_attributes.clone(),
             ..Request::new(operation, self.address, self.type_name(), then)
         }
     }

@@ -11,7 +11,7 @@ use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
 use crate::error::Result;
 use crate::protocol::call::{End, Request};
-use crate::provider::{ProviderKind, Subject, choose, custom};
+use crate::provider::{ProviderKind, custom};
 use crate::resource_types::{IntermediateState, facts};
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
@@ -79,7 +79,7 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
 impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
-        finish!(Box::pin(self.take_out_of_stack(state)).await?);
+        finish!(Box::pin(self.take_out_for_update(target, state)).await?);
         let outside = Box::pin(self.outside_of_stack(state, Operation::Update)).await?;
         if let Some(state) = &outside {
             finish!(self.change(vec![put(target.address, state.clone())]).await?);
@@ -87,7 +87,7 @@ impl Engine<'_> {
         let state = outside.as_ref().unwrap_or(state);
         if target.by_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await
-        } else if choose(Subject::Existing(state)).takes_all_properties() {
+        } else if target.by_type.takes_all_properties() {
             self.update_custom(target, state).await
         } else if let Some(shared) = self.shared(target, state) {
             Box::pin(self.write_whole(target, state, &shared, Vec::new())).await
@@ -249,11 +249,26 @@ impl Engine<'_> {
         // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
-        if schema::changed(&target.before(state), &target.desired).iter().all(is_of_request) {
+        let changed = schema::changed(&target.before(state), &target.desired);
+        // The template of a remaining resource has to follow, or CloudFormation would call the handler during a release.
+        if changed.is_empty() || changed.iter().all(is_of_request) && state.stack().is_none() {
             return self.change(vec![put(target.address, after)]).await;
         }
         // If the handler returns another physical id, the clean-up deletes the old resource.
-        self.ask_handler(target, Some(state), after, vec![superseded(target, state)]).await
+        let mut old = state.clone();
+        old.leave_stack();
+        let later = superseded(target, &old);
+        if state.stack().is_none() {
+            return self.ask_handler(target, Some(state), after, vec![later]).await;
+        }
+
+        // The resource remains with CloudFormation, which asks the handler.
+        if target.has_new_permissions {
+            self.wait_for_permissions().await;
+        }
+        let request =
+            self.patch_request(target, state, &target.patch(state), &[put(target.address, after), later]);
+        self.call(Request { denies_replacement: false, ..request }, Some(state)).await
     }
 
     /// Waits until all of AWS knows the roles and policies that this run has changed.

@@ -352,6 +352,7 @@ pub(crate) mod tests {
             unused_name: None,
             latest: None,
             denies_replacement: false,
+            used_attributes: Vec::new(),
             has_fallback: false,
             client_token: "t".into(),
             at: Timestamp::from_millis(1000),

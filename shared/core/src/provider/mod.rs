@@ -6,6 +6,7 @@
 mod capabilities;
 mod choice;
 pub mod custom;
+pub mod custom_attributes;
 pub mod diagnosis;
 mod identifiers;
 mod interface;

@@ -10,6 +10,7 @@ use super::single_resource_stack::is_made_by_cloudformation;
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::name::{Account, PhysicalId, Region, ResourceType};
+use crate::secrets::used_attribute::UsedAttribute;
 use crate::services::{self, Operation, Task, deletes};
 use crate::state::{Change, ResourceState};
 use crate::timestamp::Timestamp;
@@ -56,6 +57,9 @@ pub struct Intent {
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denies_replacement: bool,
+    /// The attributes of a custom resource that the templates use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub used_attributes: Vec<UsedAttribute>,
     /// Whether a [temporary stack](super::temporary_stack) may get the update if Cloud Control refuses it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_fallback: bool,
@@ -67,6 +71,13 @@ pub struct Intent {
 }
 
 impl Intent {
+    /// Returns the resource state that goes on record if the call succeeds.
+    pub fn new_state(&self) -> Option<&crate::state::ResourceState> {
+        self.then
+            .iter()
+            .find_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })
+    }
+
     /// Returns the resource that the call is about. A create may not know it yet.
     pub fn target(&self) -> &PhysicalId {
         self.identifier.as_ref().unwrap_or(PhysicalId::unknown())

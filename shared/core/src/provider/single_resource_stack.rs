@@ -52,8 +52,6 @@ pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<
 pub const REFERENCE: &str = "Reference";
 /// The output with what `Ref` returns for a wait condition, which may be in the stack of its handle.
 const CONDITION: &str = "ConditionReference";
-/// How the outputs with the attributes of a custom resource begin.
-const DATA: &str = "Data0";
 /// The identifiers that schemas have for types without handlers. CloudFormation has no such attributes.
 const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
 
@@ -181,9 +179,6 @@ pub fn template(
         let reference = json!({ "Value": { "Ref": address } });
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
     }
-    for name in data_in_use(state) {
-        outputs.insert(format!("{DATA}{name}"), json!({ "Value": { "Fn::GetAtt": [address, name] } }));
-    }
 
     let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
     let mut resources = Map::new();
@@ -226,18 +221,6 @@ pub fn template(
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);
     template
-}
-
-/// Returns the attributes of a custom resource that are on record as plain texts. Others may be secrets, and get no output.
-fn data_in_use(state: &ResourceState) -> Vec<String> {
-    if !schema::is_custom(state.type_name()) {
-        return Vec::new();
-    }
-    let is_told = |(name, value): &(String, Value)| {
-        name.chars().all(|letter| letter.is_ascii_alphanumeric())
-            && value.as_str().is_some_and(|text| text != MASK)
-    };
-    state.attributes().into_iter().filter(is_told).map(|(name, _)| name).collect()
 }
 
 /// Returns the ARN of the nested stack that CloudFormation has made of a resource. Its outputs are attributes of the resource.
@@ -381,9 +364,7 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
         };
         Some((name, value))
     };
-    let data =
-        outputs.iter().filter_map(|(name, value)| Some((name.strip_prefix(DATA)?.to_owned(), value.clone())));
-    attributes.filter_map(read).chain(data).collect()
+    attributes.filter_map(read).collect()
 }
 
 #[cfg(test)]

@@ -7,12 +7,15 @@ use serde_json::{Map, Value, json};
 
 use super::extract::digest;
 use crate::error::{Code, Error, Result};
-use crate::resource_types::facts;
 use crate::schema;
+use crate::secrets::attribute_store::{self, named_in};
+use crate::secrets::used_attribute::UsedAttribute;
 use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::TRANSFORM;
 use crate::template::for_cloudformation::macros;
+use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
+use crate::value::{Node, Secret};
 
 /// The metadata of a resource that says to which remaining one it belongs, and which call has written it last.
 const MARK: &str = "cdkd:remains";
@@ -39,6 +42,26 @@ impl<'a> Address<'a> {
         Self::parse(state.stack()?)
     }
 
+    /// Returns the name of the secret through which the stack tells the attributes of a custom resource.
+    pub fn probe_secret(self) -> String {
+        attribute_store::name(&self.to_string())
+    }
+
+    /// Adds that secret to the template that the single-resource stack of the resource would have.
+    pub fn add_probes(self, template: &mut Value, used: &[UsedAttribute]) {
+        if used.is_empty() {
+            return;
+        }
+
+        let probe = |used: &UsedAttribute| Probe {
+            logical_id: self.logical_id.to_owned(),
+            attribute: used.name.clone(),
+            is_list: used.is_list,
+        };
+        let secret = probes::secret(&used.iter().map(probe).collect::<Vec<_>>(), &self.probe_secret());
+        template["Resources"][prefix_of_outputs(self.logical_id)] = secret;
+    }
+
     /// Returns those outputs of the stack that are about the resource, under the names that a single-resource stack would give them.
     pub fn own_outputs(self, outputs: &Map<String, Value>) -> Map<String, Value> {
         let prefix = prefix_of_outputs(self.logical_id);
@@ -48,11 +71,53 @@ impl<'a> Address<'a> {
     }
 }
 
-/// Whether a resource remains only because it [names others](crate::template::drawn_names). It leaves its stack before it changes,
-/// because CloudFormation could neither give secrets to its handler nor keep those of the response.
-pub(crate) fn remains_until_changed(state: &ResourceState) -> bool {
-    let type_name = state.type_name();
-    Address::from_state(state).is_some() && schema::is_custom(type_name) && !facts(type_name).is_created_once
+/// Returns the properties of a custom resource as a stack of CloudFormation has to have them, or `None` if it cannot.
+///
+/// CloudFormation resolves no reference to a secret for a handler. So a hidden attribute has to come from a resource in the same stack.
+pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
+    if properties
+        .secrets()
+        .iter()
+        .any(|secret| **secret != Secret::own(secret.token.as_str()) || secret.token == MASK)
+    {
+        return None;
+    }
+
+    let mut hidden = Vec::new();
+    for (_, state) in record.resource_states() {
+        let Some(source) = Address::from_state(state).filter(|source| source.stack == stack) else {
+            continue;
+        };
+        for (name, value) in state.attributes().into_iter().filter(|(_, value)| has_hidden_part(value)) {
+            hidden.push((value, json!({ "Fn::GetAtt": [source.logical_id, name] })));
+        }
+    }
+    Some(with_expressions(&properties.stored().ok()?, &hidden)).filter(|written| !has_hidden_part(written))
+}
+
+fn has_hidden_part(value: &Value) -> bool {
+    crate::json::strings(value).any(|text| named_in(text).is_some())
+}
+
+/// Replaces recorded attributes by the expressions that return them.
+fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
+    if let Some((_, expression)) = attributes.iter().find(|(recorded, _)| recorded == value) {
+        return expression.clone();
+    }
+
+    let inner = |value: &Value| with_expressions(value, attributes);
+    match value {
+        Value::Array(items) => items.iter().map(inner).collect(),
+        Value::Object(members) => members.iter().map(|(key, member)| (key, inner(member))).collect(),
+        Value::String(text) => {
+            let joined = attributes.iter().find_map(|(recorded, expression)| {
+                let (before, after) = text.split_once(recorded.as_str()?)?;
+                Some(json!({ "Fn::Join": ["", [inner(&before.into()), expression, inner(&after.into())]] }))
+            });
+            joined.unwrap_or_else(|| value.clone())
+        }
+        _ => value.clone(),
+    }
 }
 
 fn prefix_of_outputs(logical_id: &str) -> String {
@@ -83,30 +148,32 @@ impl Remains {
         remains
     }
 
-    /// Returns what remains of a stack at the end of its adoption. `template` is the one that was deployed, and `states` are those
-    /// on record. What refers to anything gets the value on record, so CloudFormation finds nothing to change.
+    /// Returns what remains of a stack at the end of its adoption. `template` is the one that was deployed.
+    /// What refers to anything gets the value on record, so CloudFormation finds nothing to change.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if such a value is a secret that the record does not have.
-    pub fn after_adoption<'s>(
-        stack: &str,
-        template: &Value,
-        states: impl Iterator<Item = &'s ResourceState>,
-    ) -> Result<Self> {
+    pub fn after_adoption(stack: &str, template: &Value, record: &Record) -> Result<Self> {
         let mut remains = Self::default();
-        for state in states {
+        for (_, state) in record.resource_states() {
             let Some(Address { logical_id, .. }) =
                 Address::from_state(state).filter(|address| address.stack == stack)
             else {
                 continue;
             };
+            let of_handler = if schema::is_custom(state.type_name()) {
+                handler_properties(&state.lifted(), stack, record)
+            } else {
+                None
+            };
+            let recorded = of_handler.as_ref().unwrap_or(state.properties());
+
             let mut properties = Map::new();
             let written = template["Resources"][logical_id]["Properties"].as_object();
             for (name, expression) in written.into_iter().flatten() {
-                let value =
-                    if is_literal(expression) { Some(expression) } else { state.properties().get(name) };
+                let value = if is_literal(expression) { Some(expression) } else { recorded.get(name) };
                 let Some(value) = value else { continue };
-                if value != expression && value.to_string().contains(MASK) {
+                if of_handler.is_none() && value != expression && value.to_string().contains(MASK) {
                     return Err(needs_secret(logical_id, name));
                 }
                 properties.insert(name.clone(), value.clone());
@@ -288,7 +355,11 @@ mod tests {
         state.set_properties(properties);
         let elsewhere = state.clone();
         state.set_stack("Shop#Db");
-        Remains::after_adoption("Shop", &template, [&state, &elsewhere].into_iter())
+
+        let mut record = Record::new(&crate::references::testing::key("Shop"));
+        record.put_resource(&"Db".into(), state);
+        record.put_resource(&"Elsewhere".into(), elsewhere);
+        Remains::after_adoption("Shop", &template, &record)
     }
 
     #[test]

@@ -11,12 +11,14 @@ use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey, ResourceType};
 use crate::references::extract::digest;
 use crate::references::holds;
+use crate::resource_types::{SecondCreate, second_create};
 use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
 use crate::secrets::attribute_store;
 use crate::secrets::placeholders::lift;
 use crate::state::{Provenance, Record, Remnant, ResourceState};
 use crate::template::drawn_names::{self, DrawnName, ForeignRead, Source};
+use crate::text::quoted;
 use crate::value::MASK;
 use crate::{json, schema};
 
@@ -98,11 +100,13 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
     Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first"))
 }
 
-/// Refuses a release in which a handler would be asked again for a value that [names another resource](drawn_names).
-///
-/// # Errors
-/// Returns `CannotRelease`.
-pub fn check_drawn_names(stacks: &[(&HandBack, Record)], foreign_reads: &[ForeignRead]) -> Result<()> {
+/// Returns why custom resources may not be created a second time: the handler is known to do harm, or its value
+/// [names another resource or is a secret](drawn_names). `accepted` has the names of those for which the user has accepted it.
+pub fn obstacles_of_handlers(
+    stacks: &[(&HandBack, Record)],
+    foreign_reads: &[ForeignRead],
+    accepted: &[String],
+) -> Vec<Error> {
     let deployed: Vec<Deployed> =
         stacks.iter().map(|(plan, _)| Deployed::of_template(&plan.template).unwrap_or_default()).collect();
     let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
@@ -115,18 +119,40 @@ pub fn check_drawn_names(stacks: &[(&HandBack, Record)], foreign_reads: &[Foreig
     };
     let stays = |stack: &str, logical_id: &str| find(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
 
+    let drawn = drawn_names::find(&templates, foreign_reads, &stays);
+
     let mut errors = Vec::new();
-    for name in drawn_names::find(&templates, foreign_reads, &stays) {
-        if let Some((state, true)) = find(&name.source.stack, &name.source.logical_id) {
-            errors.extend(refusal_of_drawn_name(&name, state));
+    for (plan, record) in stacks {
+        for resource in plan.recreated_custom_resources() {
+            let Some(state) = record.view(&resource.logical_id) else { continue };
+            if accepted.iter().any(|name| resource.is_called(name)) {
+                continue;
+            }
+
+            let accept = format!("add `--recreate {}` to accept a second create", quoted(&resource.name));
+            if second_create(state.type_name(), state.properties()) == SecondCreate::Harmful {
+                let message = format!(
+                    "CloudFormation would create `{}` ({}) a second time, which may fail, or overwrite or delete data",
+                    resource.name,
+                    state.type_name()
+                );
+                errors.push(Error::new(Code::CannotRelease, message).hint(accept.clone()));
+            }
+
+            let is_own = |name: &&DrawnName| {
+                name.source.stack == plan.key.stack.as_str() && name.source.logical_id == resource.logical_id
+            };
+            errors.extend(
+                drawn.iter().filter(is_own).filter_map(|name| refusal_of_drawn_name(name, state, &accept)),
+            );
         }
     }
-    Error::all(errors)
+    errors
 }
 
 /// Returns `None` if the handler has only repeated one of its properties.
-fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Error> {
-    let DrawnName { source: Source { stack, logical_id, attribute }, consequence } = name;
+fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, other_way: &str) -> Option<Error> {
+    let DrawnName { source: Source { stack, logical_id, attribute }, consequence, is_secret } = name;
     let (expression, value) = match attribute {
         Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
         None => (logical_id.clone(), Some(state.id().into())),
@@ -140,8 +166,13 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Erro
     let message = format!(
         "CloudFormation would ask the handler of `{logical_id}` of {stack} again, and another value {consequence}"
     );
-    let literal = value.map_or_else(|| "the present value".to_owned(), |value| value.to_string());
-    let hint = format!("write {literal} into the app in the place of `{expression}`, and deploy that first");
+    let literal = match value {
+        Some(value) if !is_secret => value.to_string(),
+        _ => "the present value, or a reference to a secret that has it,".to_owned(),
+    };
+    let hint = format!(
+        "write {literal} into the app in the place of `{expression}`, and deploy that first; or {other_way}"
+    );
     Some(Error::new(Code::CannotRelease, message).hint(hint))
 }
 

@@ -17,7 +17,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-pub use self::checks::{check_current_imports, check_drawn_names, check_releasable};
+pub use self::checks::{check_current_imports, check_releasable, obstacles_of_handlers};
 use self::limits::{check_length, is_large, pack, unpack};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
@@ -89,7 +89,39 @@ pub struct HandBack {
     pub anew: Vec<(String, String)>,
 }
 
+/// A custom resource whose handler gets a second `Create`.
+pub struct RecreatedCustomResource {
+    pub logical_id: String,
+    /// Its construct path, or else its stack and its logical id.
+    pub name: String,
+}
+
+impl RecreatedCustomResource {
+    /// A construct has its resource below itself, under names that say nothing.
+    pub fn is_called(&self, name: &str) -> bool {
+        name == self.logical_id || without_wrappers(name) == self.name
+    }
+}
+
+fn without_wrappers(path: &str) -> &str {
+    path.trim_end_matches("/Default").trim_end_matches("/Resource").trim_end_matches("/CustomResource")
+}
+
 impl HandBack {
+    pub fn recreated_custom_resources(&self) -> Vec<RecreatedCustomResource> {
+        let template = Deployed::of_template(&self.template).unwrap_or_default().template;
+
+        let mut resources = Vec::new();
+        for (logical_id, _) in self.anew.iter().filter(|(_, type_name)| schema::is_custom(type_name)) {
+            let name = match template["Resources"][logical_id]["Metadata"]["aws:cdk:path"].as_str() {
+                Some(path) => without_wrappers(path).to_owned(),
+                None => format!("{}.{logical_id}", self.key.stack),
+            };
+            resources.push(RecreatedCustomResource { logical_id: logical_id.clone(), name });
+        }
+        resources
+    }
+
     /// Returns the templates for the imports, which come one after the other, each with the resources that it adds.
     pub fn imports(&self) -> Vec<(Value, &[ImportedResource])> {
         if self.imported.is_empty() {
@@ -203,8 +235,23 @@ pub fn release(
     records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
 ) -> Result<Vec<HandBack>> {
-    check_releasable(root, records, revision)?;
-    hand_back_all(account, root, records, revision)
+    let mut obstacles = Vec::new();
+    let plans = draft(account, root, records, revision, &mut obstacles);
+    Error::all(obstacles).map(|()| plans)
+}
+
+/// Does the same as [`release`], but goes on after an obstacle. The plans may only be carried out if there is none.
+pub fn draft(
+    account: &Account,
+    root: &RecordKey,
+    records: &BTreeMap<StackPath, Record>,
+    revision: &Revision,
+    obstacles: &mut Vec<Error>,
+) -> Vec<HandBack> {
+    obstacles.extend(check_releasable(root, records, revision).err());
+
+    let plans = hand_back_all(account, root, records, revision, obstacles);
+    plans.map_err(|error| obstacles.push(error)).unwrap_or_default()
 }
 
 /// Refuses to give a stack another `AWS::StackId` if it passes that to a nested stack. No change set shows what this would replace
@@ -234,6 +281,7 @@ fn hand_back_all(
     root: &RecordKey,
     records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
+    obstacles: &mut Vec<Error>,
 ) -> Result<Vec<HandBack>> {
     let plans = records.iter().rev().map(|(path, record)| {
         let key = path.record_key(root);
@@ -243,7 +291,7 @@ fn hand_back_all(
                 .ok_or_else(|| too_deep(&key))?,
         };
         deployed.template = revision.templates.get(path).cloned().unwrap_or_default();
-        hand_back(account, &key, record, name, deployed)
+        hand_back(account, &key, record, name, deployed, obstacles)
     });
     plans.collect()
 }
@@ -326,6 +374,10 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         );
     }
     if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
+        // The stack retains it under its former logical id.
+        if stack == place.stack && schema::is_custom(type_name) && !facts(type_name).is_created_once {
+            return Ok(Way::Anew);
+        }
         return refused(
             format!(
                 "`{logical_id}` of {key} has remained in the stack `{stack}` of CloudFormation as `{former}`, and cannot move there"
@@ -379,13 +431,15 @@ fn hand_back(
     record: &Record,
     name: String,
     mut deployed: Deployed,
+    obstacles: &mut Vec<Error>,
 ) -> Result<HandBack> {
     let mut resources = Map::new();
     let mut imported = Vec::new();
     let mut anew = Vec::new();
     let mut moved = IndexMap::new();
     for (logical_id, state) in record.resource_states() {
-        match way(key, Address { stack: &name, logical_id }, state)? {
+        let way = way(key, Address { stack: &name, logical_id }, state);
+        match way.map_err(|error| obstacles.push(error)).unwrap_or(Way::Stay) {
             Way::Import(mut resource) => {
                 // An optional part of an identifier is empty, which no value of a request may be (`ResourceToImport`).
                 resource.identifier.retain(|_, value| !value.is_empty());
@@ -399,7 +453,9 @@ fn hand_back(
             Way::Stay => {}
             Way::Anew => {
                 deployed.policies.extend(inline_policies(state));
-                deployed.unused.extend(state.stack().map(str::to_owned));
+                deployed
+                    .unused
+                    .extend(state.stack().filter(|stack| Address::parse(stack).is_none()).map(str::to_owned));
                 anew.push((logical_id.to_owned(), state.type_name().to_owned()));
             }
         }
@@ -551,7 +607,15 @@ mod tests {
         let records = deployed.iter().map(|(path, (record, _))| (path.clone(), record.clone())).collect();
         let templates =
             deployed.iter().map(|(path, (_, template))| (path.clone(), template.clone())).collect();
-        hand_back_all(account, root, &records, &Revision { templates, ..Revision::default() })
+        let mut obstacles = Vec::new();
+        let plans = hand_back_all(
+            account,
+            root,
+            &records,
+            &Revision { templates, ..Revision::default() },
+            &mut obstacles,
+        )?;
+        Error::all(obstacles).map(|()| plans)
     }
     use crate::references::testing::key;
     use crate::state::ResourceState;

@@ -10,6 +10,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
+use crate::provider::custom_attributes::is_credential;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
 use crate::resource_types::CFN_JSON;
@@ -293,7 +294,7 @@ impl<'d> StackSurvey<'d> {
                 !uses.delimiters.is_empty(),
             )
         });
-        // The only custom resources that remain are those of CDK, whose attributes are no secrets.
+        // The custom resources that can never leave are those of CDK, whose attributes are no secrets.
         let is_documented = if schema::is_custom(&step.type_name) {
             remains(step)
         } else {
@@ -304,6 +305,8 @@ impl<'d> StackSurvey<'d> {
             Visibility::Secret
         } else if is_documented || is_needed || uses.names_secret {
             Visibility::Plain
+        } else if is_credential(&step.desired, name, &Value::Null) {
+            Visibility::Secret
         } else {
             Visibility::IfVisible
         };
@@ -313,6 +316,7 @@ impl<'d> StackSurvey<'d> {
             name: name.to_owned(),
             visibility,
             delimiters: uses.delimiters,
+            is_list: false,
         }
     }
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
-use zeroize::Zeroize;
+use zeroize::{Zeroize, Zeroizing};
 
-use super::chance::is_common;
+use super::chance::{is_address, is_common};
 use super::dynamic_reference::{HEAD, TAIL, find_all, pieces_with};
 use super::redactor::Redactor;
 use super::reference::{Reference, parse};
@@ -21,6 +21,12 @@ const CAPACITY: usize = 65_536;
 
 /// The label of a field that has a part of an attribute. It is followed by the delimiters that the part cannot contain.
 const PART: &str = "part";
+/// The same for a part that is known to be a credential.
+const CREDENTIAL: &str = "credential";
+/// The label of a field that has a secret which a handler has repeated.
+const REPEATED: &str = "secret";
+/// The label of a field that has a whole response with `NoEcho`. It is followed by the client token of the call.
+const RESPONSE: &str = "response";
 /// Where templates usually split a setting.
 const DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
 /// The type of a [`GeneratedSecret`] that is another text in Base64.
@@ -60,7 +66,40 @@ pub fn pieces(attribute: &str) -> Text {
 pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
     let Some((_, key)) = location(&secret.token) else { return false };
     let mut label = key.split('-').skip(1);
-    label.next() == Some(PART) && label.all(|excluded| excluded != hex::encode(delimiter))
+    matches!(label.next(), Some(PART | CREDENTIAL))
+        && label.all(|excluded| excluded != hex::encode(delimiter))
+}
+
+/// Whether a secret is kept only because nobody knows whether it is a credential.
+pub fn is_kept_on_suspicion(secret: &Secret) -> bool {
+    location(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART))
+}
+
+/// Whether a secret is an attribute that is known to be a credential.
+pub fn is_kept_credential(secret: &Secret) -> bool {
+    location(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL))
+}
+
+/// Returns the delimiters at which the kept parts of an attribute were split.
+pub(crate) fn delimiters_of(attribute: &str) -> BTreeSet<String> {
+    let encoded = location(attribute).into_iter().flat_map(|(_, key)| key.split('-').skip(2));
+    encoded.filter_map(|delimiter| String::from_utf8(hex::decode(delimiter).ok()?).ok()).collect()
+}
+
+/// Where a response with `NoEcho` is kept. Its text stands on record for the response.
+#[derive(Clone, Copy, derive_more::Display)]
+#[display("{call}@{store}")]
+pub struct KeptResponse<'k> {
+    /// The client token of the call.
+    pub call: &'k str,
+    pub store: &'k str,
+}
+
+impl<'k> KeptResponse<'k> {
+    /// Earlier versions of cdkd have only the call on record, and have kept nothing.
+    pub fn parse(text: &'k str) -> Option<Self> {
+        text.split_once('@').map(|(call, store)| Self { call, store })
+    }
 }
 
 /// Returns the secret that stands for a text in Base64, if all secrets in the text are kept attributes.
@@ -133,6 +172,32 @@ impl AttributeStore {
         delimiters: &BTreeSet<String>,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> String {
+        self.keep_parts(text, PART, delimiters, is_visible)
+    }
+
+    /// Does the same for an attribute that is a credential by its name. Its value may still show that it is none.
+    pub(crate) fn conceal_credential(&mut self, text: &str, delimiters: &BTreeSet<String>) -> String {
+        self.keep_parts(text, CREDENTIAL, delimiters, &is_no_credential)
+    }
+
+    /// Keeps the data of a response with `NoEcho`, together with the execution that has got it.
+    pub(crate) fn keep_response(&mut self, call: &str, execution: &str, data: &Value) {
+        self.keep(&Zeroizing::new(format!("{execution} {data}")), &format!("{RESPONSE}-{call}"));
+    }
+
+    /// Returns the execution and the JSON of a response that was kept.
+    pub fn response(&self, call: &str) -> Option<(&str, &str)> {
+        let label = format!("-{RESPONSE}-{call}");
+        self.fields.iter().rfind(|(key, _)| key.ends_with(&label))?.1.as_str()?.split_once(' ')
+    }
+
+    fn keep_parts(
+        &mut self,
+        text: &str,
+        label: &str,
+        delimiters: &BTreeSet<String>,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) -> String {
         if text.is_empty() || is_visible(text) {
             return text.to_owned();
         }
@@ -141,13 +206,13 @@ impl AttributeStore {
         if let Some(delimiter) = contained.max_by_key(|delimiter| delimiter.len()) {
             let parts: Vec<String> = text
                 .split(delimiter.as_str())
-                .map(|part| self.conceal_parts(part, delimiters, is_visible))
+                .map(|part| self.keep_parts(part, label, delimiters, is_visible))
                 .collect();
             return parts.join(delimiter);
         }
 
         let label: Vec<String> =
-            [PART.to_owned()].into_iter().chain(delimiters.iter().map(hex::encode)).collect();
+            [label.to_owned()].into_iter().chain(delimiters.iter().map(hex::encode)).collect();
         self.keep(text, &label.join("-"))
     }
 
@@ -160,23 +225,31 @@ impl AttributeStore {
         self.conceal_parts(text, &DELIMITERS.map(str::to_owned).into(), &|_| false)
     }
 
+    /// A key cannot be hidden and still work, so only a credential in it is.
+    fn conceal_key(&mut self, key: &str, redactor: &Redactor) -> String {
+        let has_credential = redactor.find(key).iter().any(|found| found.is_credential);
+        if has_credential { self.keep(key, REPEATED) } else { key.to_owned() }
+    }
+
     /// Returns the data of a response with references in the place of the secrets that it repeats.
     pub fn conceal_secrets(&mut self, data: &Value, redactor: &Redactor) -> Value {
         match data {
             Value::Array(items) => items.iter().map(|item| self.conceal_secrets(item, redactor)).collect(),
             Value::Object(members) => members
                 .iter()
-                .map(|(key, member)| (redactor.text(key), self.conceal_secrets(member, redactor)))
+                .map(|(key, member)| {
+                    (self.conceal_key(key, redactor), self.conceal_secrets(member, redactor))
+                })
                 .collect(),
             Value::Number(number) if redactor.is_plaintext(&number.to_string()) => {
-                self.keep(&number.to_string(), "secret").into()
+                self.keep(&number.to_string(), REPEATED).into()
             }
             Value::String(text) => {
                 let mut concealed = text.clone();
                 for found in redactor.find(text).into_iter().rev() {
                     let part = text.get(found.range.clone()).unwrap_or_default();
                     let reference = if found.is_credential {
-                        self.keep(part, "secret")
+                        self.keep(part, REPEATED)
                     } else {
                         self.conceal_setting(part)
                     };
@@ -187,6 +260,11 @@ impl AttributeStore {
             other => other.clone(),
         }
     }
+}
+
+/// Whether a value is no credential, whatever its name says.
+pub(crate) fn is_no_credential(text: &str) -> bool {
+    text.is_empty() || is_address(text) || ["true", "false", MASK].contains(&text)
 }
 
 impl Drop for AttributeStore {

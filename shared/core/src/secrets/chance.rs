@@ -1,10 +1,12 @@
 //! Tells a secret that has leaked from a value that matches by chance. Teams keep regions, stages and names beside their passwords.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::ops::Range;
 
 use serde_json::Value;
 
+use super::dynamic_reference::HEAD;
 use crate::arn::Arn;
 
 /// Texts that come from elsewhere than a secret. Case is ignored, because AWS changes that of names.
@@ -45,7 +47,7 @@ pub fn is_arn(text: &str) -> bool {
 }
 
 /// Whether a text is the id of a network, an image or an instance, as handlers often look them up.
-pub(crate) fn is_id_of_ec2(text: &str) -> bool {
+fn is_id_of_ec2(text: &str) -> bool {
     const KINDS: [&str; 10] = ["ami", "eni", "i", "pl", "rtb", "sg", "subnet", "tgw", "vpc", "vpce"];
     text.split_once('-').is_some_and(|(kind, number)| {
         KINDS.contains(&kind)
@@ -73,49 +75,100 @@ pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
         || text.get(part.end..).is_some_and(|after| after.starts_with(char::is_alphabetic))
 }
 
-/// Whether a field of a JSON secret is surely a credential. Any other field may be a setting.
+/// Whether a field of a JSON secret is a credential. It is one unless its value is explained.
 pub(super) fn is_credential(key: &str, value: &str) -> bool {
-    const ENDINGS: [&str; 14] = [
-        "accesskey",
-        "apikey",
-        "connectionstring",
-        "credential",
-        "credentials",
-        "pass",
-        "passphrase",
-        "passwd",
-        "password",
-        "privatekey",
-        "pwd",
-        "secret",
-        "secretkey",
-        "token",
-    ];
-    let mut key = key.to_ascii_lowercase();
-    key.retain(|letter| letter.is_ascii_alphabetic());
-
-    let ends_with = |endings: &[&str]| endings.iter().any(|ending| key.ends_with(ending));
-
-    key == "pw"
-        || ends_with(&ENDINGS)
-        || ends_with(&["hmac", "key", "pepper", "salt", "seed", "signature"]) && is_key_material(value)
-        || value.split(['-', '_', '/', ':', '.', ' ']).any(looks_generated)
+    if is_address(value) {
+        return false;
+    }
+    let is_explained = is_common(value)
+        || is_identifier(key, value)
+        || value.split([',', ' ']).all(|item| is_address(item) || is_name(item) || item.starts_with(HEAD));
+    names_credential(key) || !is_explained
 }
 
-/// Whether a value is a long run of hex digits or the like, and neither the key of an object nor an ARN.
-fn is_key_material(value: &str) -> bool {
-    value.len() >= 16
-        && value.contains(|letter: char| letter.is_ascii_digit())
-        && !value.contains(['.', ':', '/'])
+/// Splits a name such as `dbPassword` or `DB_PASSWORD` into its words, in lower case. Digits are left out.
+fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(if letter.is_alphabetic() { letter } else { ' ' });
+    }
+    spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
-/// Whether a whole secret only says where something is.
-pub(super) fn is_address(value: &str) -> bool {
-    const DOMAINS: [&str; 7] = [".com", ".dev", ".internal", ".io", ".local", ".net", ".org"];
+/// Whether the name of a field or an attribute says that its value is a credential, and not only something about one.
+pub(crate) fn names_credential(name: &str) -> bool {
+    const PARTS: &str = "accesskey apikey authkey connectionstring credential encryptionkey licensekey masterkey passphrase passwd \
+        password privatekey secret sharedkey signingkey token";
+    const WORDS: &str = "jwt pass pepper pw pwd salt";
+    const ABOUT: &str = "arn count date enabled endpoint expiration expiry header id length name path prefix region status time ttl type \
+        uri url validity version";
 
-    let host = value.trim_start_matches("https://").trim_end_matches('/');
-    let is_host = host.chars().all(|letter| letter.is_ascii_lowercase() || ".-".contains(letter));
-    is_arn(value) || is_host && DOMAINS.iter().any(|domain| host.ends_with(domain))
+    let words = words(name);
+    let joined = words.concat();
+    let is_in = |list: &str, word: &str| list.split(' ').any(|listed| listed == word);
+
+    let has_word =
+        PARTS.split(' ').any(|part| joined.contains(part)) || words.iter().any(|word| is_in(WORDS, word));
+    let is_about =
+        words.last().is_some_and(|last| is_in(ABOUT, last) || is_in(ABOUT, last.trim_end_matches('s')));
+    has_word && !is_about && !is_in("clienttoken nexttoken servicetoken", &joined)
+}
+
+/// Whether the key says that a value identifies something, and the value has no sign that an identifier would lack.
+fn is_identifier(key: &str, value: &str) -> bool {
+    const KINDS: &str = "account bucket cluster function group host id identifier name pool queue role stack stream table topic user";
+
+    let has_kind = words(key)
+        .last()
+        .is_some_and(|last| KINDS.split(' ').any(|kind| kind == last) || last.ends_with("name"));
+    has_kind
+        && !value.contains("//")
+        && value.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter))
+}
+
+/// Whether a text consists of words and numbers, such as a region, a version or a path.
+fn is_name(text: &str) -> bool {
+    const LONGEST: usize = 20;
+    let is_word = |part: &str| {
+        let letters = part.trim_end_matches(|letter: char| letter.is_ascii_digit());
+        let has_few_digits = letters.is_empty() || part.len() - letters.len() <= 2;
+        part.len() <= LONGEST
+            && has_few_digits
+            && letters.chars().all(char::is_alphabetic)
+            && !looks_generated(letters)
+    };
+    text.split(['-', '_', '.', '/']).all(is_word)
+}
+
+/// Whether a value only says where something is: an ARN, an id of EC2, a network, a host, or a URL without a password or a token.
+pub(crate) fn is_address(value: &str) -> bool {
+    let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    if is_arn(value) || is_id_of_ec2(value) {
+        return true;
+    }
+
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => authority,
+    };
+    let is_number = [authority, host].iter().any(|text| text.parse::<IpAddr>().is_ok());
+    let has_plain_signs = host
+        .chars()
+        .all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter));
+    let has_domain = host.rsplit_once('.').is_some_and(|(_, top)| {
+        "app aws cloud com dev internal io local net org".split(' ').any(|known| known == top)
+            || top.len() == 2 && top.chars().all(char::is_alphabetic)
+    });
+    let is_host = is_number || has_plain_signs && (has_domain || !scheme.is_empty());
+
+    // The paths of AWS have ids, as those of issuers and queues do. Elsewhere, such a part is the token of a webhook.
+    let is_of_aws = host.ends_with(".amazonaws.com")
+        && path.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
+    is_host && scheme.split([':', '+']).all(is_name) && (is_name(path) || is_of_aws)
 }
 
 /// Whether a long word changes between small letters and other signs more often than a name does.
@@ -134,10 +187,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_is_a_credential_by_its_key_or_its_look() {
+    fn a_field_is_a_credential_unless_its_value_is_explained() {
         for (key, value) in [
             ("DB_PASSWORD", "hunter2"),
             ("private_key", "x"),
+            ("DB_PASSWORD_PROD", "correct-horse"),
+            ("DATABASE_URL", "postgres://shop:hunter2@db.example.com:5432/shop"),
+            ("SECRET_KEY_BASE", "9f86d081884c7d659a2feaa0c55ad015"),
+            ("webhook", "https://chat.example.com/services/T01/b7f3a9c2e5d14068"),
+            ("dsn", "https://9f86d081884c7d65@errors.example.com/42"),
+            ("feed", "https://example.com/feed?auth=abc"),
+            ("license", "3f2504e0-4f89-11d3-9a0c-0305e82c3301"),
+            ("smtp", "Winter2026!"),
             ("signingKey", "9f86d081884c7d659a2feaa0c55ad015"),
             ("stripe", "live_51HqLyjWDarjtT1zdp7dc"),
         ] {
@@ -145,6 +206,10 @@ mod tests {
         }
         let settings = [
             ("user", "db_admin"),
+            ("where", "eu-west-1"),
+            ("networks", "10.0.0.0/16,2001:db8::/32"),
+            ("DATABASE_URL", "postgres://db1.c9x2.eu-west-1.rds.amazonaws.com:5432/shop"),
+            ("secretName", "prod/db"),
             ("objectKey", "releases/2024/site.zip"),
             ("pool", "us-east-1_aBcDeFgHi"),
             ("bucket", "shop-files8e6940b8-1a2b3c4d5e6f"),

@@ -18,3 +18,4 @@ pub mod placeholders;
 pub mod redactor;
 pub mod reference;
 pub mod search;
+pub mod used_attribute;

@@ -160,6 +160,10 @@ impl SecretPlaceholders {
     }
 }
 
+pub(crate) fn has_placeholder(text: &str) -> bool {
+    text.contains(OPEN) && text.contains(CLOSE)
+}
+
 /// Returns the note that a record needs next to the stored form of a string, if it needs one.
 pub fn note(node: &Node) -> Option<Value> {
     let (value, placeholders) = SecretPlaceholders::of(node).ok()?;

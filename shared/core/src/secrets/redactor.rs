@@ -10,7 +10,7 @@ use std::ops::Range;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
-use super::attribute_store::is_kept;
+use super::attribute_store::{is_kept, is_kept_on_suspicion};
 use super::chance::{KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word};
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
@@ -50,6 +50,7 @@ pub struct Redactor {
 }
 
 /// Which secrets can have reached a resource, and so may be masked in what is stored of it (requirement S24).
+#[derive(Default)]
 pub struct SecretFlow {
     /// The secrets that were sent to it.
     pub given: Vec<Secret>,
@@ -66,13 +67,14 @@ struct Known {
     number: usize,
     /// Whether the value says where a database is and who connects to it ([`CONNECTION`]).
     connection: bool,
-    /// Whether the value is a whole secret other than an address, or a field that is surely no setting.
+    /// Whether the value is a whole secret other than an address, or a field whose value is not explained.
     is_credential: bool,
 }
 
 impl Known {
     fn new(secret: Secret, plain: &str, number: usize) -> Self {
         let (connection, is_credential) = match key_of(&secret) {
+            Some(_) if is_kept(&secret) => (false, !is_kept_on_suspicion(&secret)),
             Some(key) => (CONNECTION.contains(&key), is_credential(key, plain)),
             None => (false, !is_address(plain)),
         };

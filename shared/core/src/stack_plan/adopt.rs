@@ -11,8 +11,9 @@ use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, PhysicalId, Region, ResourceType};
+use crate::preview::has_unknown;
 use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
-use crate::references::remains::{Address, remains_until_changed};
+use crate::references::remains::Address;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::state::{Record, ResourceState};
@@ -77,7 +78,9 @@ pub(super) fn warning_about_release(step: &Step, record: &Record) -> Option<Stri
     let Address { stack, .. } = Address::from_state(state)?;
     let consequence = match step.operation {
         Operation::Replace => "its successor will not be there",
-        Operation::Update if remains_until_changed(state) => "leaves it for this update",
+        Operation::Update if state.properties()["ServiceToken"] != step.desired["ServiceToken"] => {
+            "leaves it if it gets another handler"
+        }
         _ => return None,
     };
     Some(format!(
@@ -187,7 +190,7 @@ pub(crate) fn adopt_existing(
         if step.provisioner.has_parts() {
             // The apply checks again, with the values that are not known yet.
             if let Err(error) = check_id_of_policy(logical_id, &step.desired, physical_id)
-                && !crate::json::strings(&step.desired).any(|text| text.contains("(known after"))
+                && !has_unknown(&step.desired)
             {
                 return Some(error.place(&place));
             }

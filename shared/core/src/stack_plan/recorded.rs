@@ -126,14 +126,9 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
 
     if state.is_imported() && state.changed_by_hand().next().is_some() {
         error = error.hint(format!("an import does not change `{address}`; import it first, and use the attribute from the next deploy on"));
-    } else if custom && state.stack().is_some() {
-        // The stack of a remaining custom resource tells only the attributes that are known already.
-        error = error.hint(
-            "an adoption learns only the attributes that are in use; run `cdkdctl release`, deploy this change with `cdk deploy`, and adopt the stack again",
-        );
-    } else if state.is_imported() && (custom || state.stack().is_some()) {
+    } else if state.is_imported() && custom || state.stack().is_some() && (custom || state.is_imported()) {
         error = error.hint(format!(
-            "an adoption learns only the attributes that are in use; change a property of `{address}` in the same deploy, so that it returns all of them"
+            "an adoption learns only the attributes that are in use; change a property of `{address}` in the same deploy, so that it returns this one too"
         ));
     }
     Err(error)

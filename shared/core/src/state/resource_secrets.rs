@@ -12,6 +12,14 @@ use crate::secrets::dynamic_reference::HEAD;
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::value::{GeneratedSecret, MASK, Node};
 
+impl super::Record {
+    /// Returns the attribute stores of all resources, also of those that wait for their deletes.
+    pub fn attribute_stores(&self) -> BTreeSet<String> {
+        let states = self.resource_states().chain(self.pending_resources());
+        states.filter_map(|(_, state)| state.attribute_store()).map(str::to_owned).collect()
+    }
+}
+
 impl ResourceState {
     /// Returns the properties with their references to secrets.
     pub fn lifted(&self) -> Node {

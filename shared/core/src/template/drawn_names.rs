@@ -9,17 +9,20 @@ use super::sub::{self, SubPart};
 use crate::address::{nested_name, split_parent};
 use crate::resource_types::{CFN_JSON, companion};
 use crate::schema::{self, PropertyPath};
+use crate::secrets::chance::names_credential;
 use crate::state::tree::NESTED;
 
 /// Templates by the names of their stacks. A nested stack is called `Parent~LogicalId`.
 pub type Templates<'t> = BTreeMap<String, &'t Value>;
 
-/// A value of a custom resource on which a create-only property depends, or may depend in a stack that is not at hand.
+/// A value of a custom resource on which a secret or a create-only property depends, or may depend in a stack that is not at hand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrawnName {
     pub source: Source,
     /// What another value would do, as the end of a sentence.
     pub consequence: String,
+    /// Whether it becomes the value of a secret or a password.
+    pub is_secret: bool,
 }
 
 /// A value that a stack reads whose template is not at hand.
@@ -58,7 +61,21 @@ pub fn find(
                 for source in search.found.drain(..) {
                     names.push(DrawnName {
                         source,
+                        is_secret: false,
                         consequence: format!("would replace `{logical_id}`, which has it in {path}"),
+                    });
+                }
+            }
+
+            for (name, expression) in
+                members(&resource["Properties"]).filter(|(name, _)| names_credential(name))
+            {
+                search.visit(stack, expression);
+                for source in search.found.drain(..) {
+                    names.push(DrawnName {
+                        source,
+                        is_secret: true,
+                        consequence: format!("would overwrite {name} of `{logical_id}`"),
                     });
                 }
             }
@@ -79,6 +96,7 @@ pub fn find(
         for source in search.found.drain(..) {
             names.push(DrawnName {
                 source,
+                is_secret: false,
                 consequence: format!("would change `{name}`, which other stacks use"),
             });
         }

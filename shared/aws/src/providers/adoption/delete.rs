@@ -59,8 +59,7 @@ impl CloudFormation {
             let message = format!("cdkd has forgotten `{stack_id}` during its adoption");
             return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
         };
-        let on_record = record.resource_states().map(|(_, state)| state);
-        let remains = Remains::after_adoption(stack.stack_name().unwrap_or_default(), &template, on_record)?;
+        let remains = Remains::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
         if stack.enable_termination_protection().unwrap_or_default() {
             let off = client.update_termination_protection().stack_name(stack_id);
             let off = off.enable_termination_protection(false).send().await;

@@ -34,6 +34,10 @@ impl Rollback<'_> {
 
     async fn restore_where(&self, is_meant: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
         let engine = self.engine;
+        for step in self.plan.applies.iter().filter(|step| is_meant(&step.id)) {
+            finish!(Box::pin(engine.take_out_replacement(step)).await?);
+        }
+
         self.unrestored.take();
         engine.to_delete.replace(self.plan.applies.iter().filter_map(|step| self.doomed(step)).collect());
 
@@ -303,7 +307,7 @@ impl Rollback<'_> {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
                 state.set_physical_id(now.id());
             }
-            if schema::is_custom(now.type_name()) && !before.has_same_id(&now) {
+            if schema::is_custom(now.type_name()) && before.id() != now.id() {
                 state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
             }
         }
@@ -377,7 +381,7 @@ fn with_present_generator(before: &ResourceState, now: &ResourceState) -> Resour
 /// Notes the single-resource stack in a resource state that a rollback restores. CloudFormation may have
 /// imported the resource only in the failed run, and keeps it there. It may also have replaced it.
 fn keep_stack(state: &mut ResourceState, now: &ResourceState) {
-    if let Some(stack) = now.stack() {
+    if let Some(stack) = now.stack().filter(|_| !schema::is_custom(now.type_name())) {
         state.set_stack(stack);
         state.set_physical_id(now.id());
         state.set_attributes(now.attributes());

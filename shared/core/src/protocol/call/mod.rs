@@ -25,6 +25,7 @@ use crate::provider::{Intent, Open, ProviderKind, mark};
 use crate::schedule::backoff;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
+use crate::secrets::used_attribute::UsedAttribute;
 use crate::services::Operation;
 use crate::stack_plan;
 use crate::stack_plan::update_route::falls_back;
@@ -95,6 +96,8 @@ pub struct Request {
     pub latest: Option<PhysicalId>,
     /// See [`Intent::denies_replacement`].
     pub denies_replacement: bool,
+    /// See [`Intent::used_attributes`].
+    pub used_attributes: Vec<UsedAttribute>,
     /// See [`Intent::has_fallback`].
     pub has_fallback: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
@@ -129,6 +132,7 @@ impl Request {
             unused_name: None,
             latest: None,
             denies_replacement: false,
+            used_attributes: Vec::new(),
             has_fallback: false,
             has_new_permissions: false,
             has_new_dependencies: false,
@@ -249,6 +253,7 @@ impl Call {
             unused_name: request.unused_name.clone(),
             latest: request.latest.clone(),
             denies_replacement: request.denies_replacement,
+            used_attributes: request.used_attributes.clone(),
             has_fallback: request.has_fallback,
             client_token: token,
             at: now,

@@ -12,7 +12,8 @@ use crate::json::edit_strings;
 use crate::name::{LogicalId, PhysicalId, ResourceType};
 use crate::run::document;
 use crate::secrets::attribute_store::AttributeStore;
-use crate::secrets::chance::{KnownTexts, is_arn, is_id_of_ec2};
+use crate::secrets::chance::{KnownTexts, is_address};
+pub use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
 
@@ -39,32 +40,6 @@ document!(Survey, "survey.json", execution);
 pub struct Readings {
     pub found: BTreeSet<ResourceAddress>,
     pub missing: BTreeSet<ResourceAddress>,
-}
-
-/// An attribute that a template uses, and that cannot be read from its resource.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct UsedAttribute {
-    pub logical_id: LogicalId,
-    pub name: String,
-    #[serde(default)]
-    pub visibility: Visibility,
-    /// The delimiters at which templates split it.
-    #[serde(default)]
-    pub delimiters: BTreeSet<String>,
-}
-
-/// Whether an attribute goes on record in plain text.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Visibility {
-    /// Its type says that it is no secret, or it is used where AWS shows it to everybody, as in a name.
-    Plain,
-    /// Only what is visible anyway does.
-    #[default]
-    IfVisible,
-    /// It is a secret that AWS has generated.
-    Secret,
 }
 
 /// The document `attributes.json`, which `adopt` writes.
@@ -174,13 +149,11 @@ impl ProbedResource<'_> {
                 continue;
             };
 
-            let is_visible = |text: &str| match used.visibility {
-                Visibility::Plain => true,
-                Visibility::IfVisible => is_arn(text) || is_id_of_ec2(text) || self.visible.contains(text),
-                Visibility::Secret => false,
-            };
-            edit_strings(&mut value, &mut |text| {
-                *text = store.conceal_parts(text, &used.delimiters, &is_visible);
+            let is_visible = |text: &str| is_address(text) || self.visible.contains(text);
+            edit_strings(&mut value, &mut |text| match used.visibility {
+                Visibility::Plain => {}
+                Visibility::IfVisible => *text = store.conceal_parts(text, &used.delimiters, &is_visible),
+                Visibility::Secret => *text = store.conceal_credential(text, &used.delimiters),
             });
             attributes.insert(used.name.clone(), value);
         }
@@ -240,6 +213,7 @@ mod tests {
             name: name.to_owned(),
             visibility,
             delimiters: ["@".to_owned()].into(),
+            is_list: false,
         }
     }
 

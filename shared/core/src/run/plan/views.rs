@@ -52,12 +52,18 @@ impl RunPlan<'_> {
             known.add(stack.record(), &stack.paths);
             all_denying.extend(denying(stack.record()));
         }
+
+        let mut of_handlers = view::HandlerValues::default();
         for stack in &self.stacks {
             identifiers.add(stack.record(), &stack.paths);
+            of_handlers.add(stack.record(), &stack.paths);
         }
         for (record, paths) in external.producers {
             identifiers.add(record, paths);
+            of_handlers.add(record, paths);
         }
+        identifiers.add_values(&of_handlers);
+
         let known = Rc::new(known);
         let edges = Edges::on_record(&external.records);
         let stranded = self.stranded_snapshots();
@@ -100,6 +106,7 @@ impl RunPlan<'_> {
         view::name_imports(&mut views);
         view::mask_secrets(&mut views);
         for view in &mut views {
+            of_handlers.hide_credentials(view);
             identifiers.list_in(view);
         }
         views

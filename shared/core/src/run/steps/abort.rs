@@ -373,6 +373,7 @@ mod tests {
                 unused_name: None,
                 latest: None,
                 denies_replacement: false,
+                used_attributes: Vec::new(),
                 has_fallback: false,
             },
             request_token: None,

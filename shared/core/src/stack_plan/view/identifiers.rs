@@ -5,13 +5,15 @@ use std::ops::Range;
 
 use serde_json::Value;
 
+use super::HandlerValues;
 use super::names::{each_text, name_for_people};
 use super::stack_view::{NamedIdentifier, ResourceView, StackView};
 use super::values::texts_in;
 use crate::address::ResourceAddress;
-use crate::name::Account;
+use crate::name::{Account, Region};
 use crate::resource_types::facts;
 use crate::schema;
+use crate::secrets::chance::is_common;
 use crate::stack_plan::Operation;
 use crate::stack_plan::recorded::reference;
 use crate::state::{Record, ResourceState};
@@ -63,6 +65,16 @@ impl Identifiers {
                 let construct = format!("{path}{attribute}");
                 let known = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
                 known.take_if(|known| *known != construct);
+            }
+        }
+    }
+
+    /// Adds the values of handlers, after all resources. A handler that looks one of these up does not give it another name.
+    pub fn add_values(&mut self, values: &HandlerValues) {
+        for (value, reference) in &values.references {
+            let is_place = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
+            if value.len() >= SHORTEST && !is_place && !is_common(value) {
+                self.0.entry(value.clone()).or_insert_with(|| Some(reference.clone()));
             }
         }
     }
@@ -141,6 +153,10 @@ impl Identifiers {
         if self.0.is_empty() {
             return Vec::new();
         }
+        if let Some(Some(construct)) = self.0.get(text) {
+            return vec![(0..text.len(), construct)];
+        }
+
         // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
         let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
         let mut starts = vec![0];

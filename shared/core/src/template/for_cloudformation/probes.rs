@@ -73,18 +73,25 @@ pub fn is_probe(output: &str) -> bool {
 
 /// Returns a template with further probes. If it has no secret yet, that gets the `new_name`.
 pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
+    let all = [&listed(template), probes].concat();
+
+    let mut extended = without(template);
+    extended["Resources"][SECRET] = secret(&all, secret_name(template).unwrap_or(new_name));
+    extended
+}
+
+/// Returns the resource that gets the values of these probes.
+pub(crate) fn secret(probes: &[Probe], name: &str) -> Value {
     let mut fields = vec![json!(TITLE)];
-    for probe in listed(template).iter().chain(probes) {
+    for probe in probes {
         fields.extend([json!(probe).to_string().into(), probe.expression()]);
     }
 
-    let mut extended = without(template);
-    extended["Resources"][SECRET] = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": {
-        "Name": secret_name(template).unwrap_or(new_name),
-        "Description": "Attributes that cdkd reads during the adoption of this stack",
+    json!({ "Type": "AWS::SecretsManager::Secret", "Properties": {
+        "Name": name,
+        "Description": "Attributes that cdkd reads from this stack",
         "SecretString": { "Fn::Join": [FIELD_SEPARATOR, fields] },
-    } });
-    extended
+    } })
 }
 
 pub(super) fn without(template: &Value) -> Value {

@@ -1,0 +1,143 @@
+//! Corrects the attributes of custom resources that earlier versions of cdkd have recorded: credentials in plain text, and references
+//! in the keys of objects, where nothing resolves them.
+
+use serde_json::{Map, Value};
+
+use super::engine::{Engine, all_recorded, put};
+use super::masked::keep_snapshots_current;
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::json::{edit_strings, strings};
+use crate::provider::custom_attributes::replace_credential;
+use crate::schema;
+use crate::secrets::attribute_store::{is_kept_on_suspicion, pieces};
+use crate::secrets::used_attribute::UsedAttribute;
+use crate::state::{Change, Record, ResourceState};
+use crate::value::Node;
+
+/// Returns the custom resources whose attributes have to be corrected.
+pub(super) fn to_correct(record: &Record) -> Vec<ResourceAddress> {
+    let needs_it =
+        |state: &ResourceState| !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty();
+    record
+        .resource_states()
+        .filter(|(_, state)| needs_it(state))
+        .map(|(address, _)| address.clone())
+        .collect()
+}
+
+/// Returns the keys in the attributes that have a value which is hidden only on suspicion.
+fn hidden_keys(state: &ResourceState) -> Vec<String> {
+    let mut keys = Vec::new();
+    let mut to_visit =
+        Vec::from_iter(state.stored_attributes().filter(|_| schema::is_custom(state.type_name())));
+    while let Some(value) = to_visit.pop() {
+        to_visit.extend(value.as_array().into_iter().flatten());
+        for (key, member) in value.as_object().into_iter().flatten() {
+            to_visit.push(member);
+            let text = pieces(key);
+            if text.secrets().next().is_some() && text.secrets().all(is_kept_on_suspicion) {
+                keys.push(key.clone());
+            }
+        }
+    }
+    keys
+}
+
+impl Engine<'_> {
+    pub(super) async fn correct_attributes(&self) -> Result<()> {
+        let addresses = to_correct(&self.record());
+        for address in addresses {
+            let Some(mut state) = self.resource(&address) else { continue };
+
+            self.reveal_keys(&mut state).await?;
+
+            let recorded = Node::literal(&state.attributes().into());
+            let concealed = self.host.conceal_attributes(&state, &recorded).await?;
+            let changes = with_concealed_attributes(
+                &self.record(),
+                &address,
+                concealed.unwrap_or_else(|| state.attributes()),
+            );
+            self.change(changes).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the keys in the attributes their real texts. AWS shows a key to everybody.
+    pub(super) async fn reveal_keys(&self, state: &mut ResourceState) -> Result<()> {
+        for key in hidden_keys(state) {
+            let revealed = self.host.reveal(&pieces(&key)).await?;
+            let [key, revealed] = [key, revealed].map(|text| format!("{}:", Value::from(text)));
+
+            let attributes = Value::from(state.attributes()).to_string().replace(&key, &revealed);
+            state.set_attributes(serde_json::from_str(&attributes).unwrap_or_else(|_| state.attributes()));
+        }
+        Ok(())
+    }
+}
+
+/// Says where templates split the credentials that a resource has in plain text. The parts on record show that.
+pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttribute> {
+    let found = record.resource_states().find(|(_, other)| other.is_same_resource(state));
+    let Some((address, _)) = found else { return Vec::new() };
+
+    let users = record.resource_states().filter(|(_, user)| user.depends_on().any(|need| need == address));
+    let values: Value =
+        users.map(|(_, user)| user.properties().clone()).chain([record.outputs().into()]).collect();
+
+    let describe = |(name, plain): (String, String)| {
+        let stands_alone = |part: &str| {
+            part.len() > 3 && strings(&values).any(|text| text.contains(part) && !text.contains(&plain))
+        };
+        let signs = plain.chars().filter(|sign| !sign.is_alphanumeric());
+        let is_split = plain.split(|sign: char| !sign.is_alphanumeric()).any(stands_alone);
+        UsedAttribute {
+            delimiters: signs.filter(|_| is_split).map(String::from).collect(),
+            ..state.used_attribute(address.logical_id(), &name)
+        }
+    };
+    state.exposed_credentials().into_iter().map(describe).collect()
+}
+
+/// Returns the changes that give a resource its concealed attributes. Its users get the same references, and so count as unchanged.
+pub fn with_concealed_attributes(
+    before: &Record,
+    address: &ResourceAddress,
+    concealed: Map<String, Value>,
+) -> Vec<Change> {
+    let Some(mut state) = before.resource(address) else { return Vec::new() };
+    let exposed = state.exposed_credentials();
+    state.set_own_attributes(concealed);
+
+    let attributes = Value::from(state.attributes());
+    let mut conceal = |text: &mut String| {
+        for (name, plain) in &exposed {
+            if let Some(Value::String(reference)) = schema::attribute("", &attributes, name) {
+                *text = replace_credential(text, plain, reference);
+            }
+        }
+    };
+
+    let mut changes = vec![put(address, state)];
+    for user in
+        all_recorded(before).into_iter().filter(|user| user.state.depends_on().any(|need| need == address))
+    {
+        let mut properties = user.state.properties().clone();
+        let mut repeated = Value::from(user.state.attributes());
+        edit_strings(&mut properties, &mut conceal);
+        edit_strings(&mut repeated, &mut conceal);
+
+        let mut concealed = user.state.clone();
+        concealed.set_properties(properties);
+        concealed.set_attributes(repeated.as_object().cloned().unwrap_or_default());
+        changes.extend(user.becomes(concealed));
+    }
+
+    let mut after = before.clone();
+    for change in &changes {
+        change.apply(&mut after);
+    }
+    changes.extend(keep_snapshots_current(before, &after, &|_| true));
+    changes
+}

@@ -1,0 +1,173 @@
+//! Decides which attributes of a custom resource go to its [attribute store](crate::secrets::attribute_store).
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use crate::json;
+use crate::name::LogicalId;
+use crate::resource_types::{CFN_JSON, returns_credential};
+use crate::schema;
+use crate::secrets::attribute_store::{
+    self, AttributeStore, KeptResponse, is_kept_on_suspicion, is_no_credential, named_in,
+};
+use crate::secrets::chance::names_credential;
+use crate::secrets::redactor::Redactor;
+use crate::secrets::used_attribute::{UsedAttribute, Visibility};
+use crate::state::ResourceState;
+use crate::value::MASK;
+
+/// The data of a response has this field if the handler has set `NoEcho`. Once the data is kept, the field says where.
+pub const NO_ECHO: &str = "cdkd:noEcho";
+
+/// Whether an attribute is a credential by its name, or by the call that CDK's handler makes. `data` has all attributes.
+pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
+    // CDK's handler joins the path of a field with dots.
+    let field = attribute.rsplit('.').find(|field| field.parse::<usize>().is_err()).unwrap_or_default();
+    names_credential(field) && !attribute.contains("Units.")
+        || returns_credential(properties, attribute, data)
+}
+
+/// Whether a recorded attribute has something that is known to be a secret.
+fn is_hidden(value: &Value) -> bool {
+    json::strings(value)
+        .any(|text| attribute_store::pieces(text).secrets().any(|secret| !is_kept_on_suspicion(secret)))
+}
+
+/// Calls a function for each text in an attribute, with its name as `Fn::GetAtt` would have it.
+pub(crate) fn edit_texts(name: &str, value: &mut Value, edit: &mut impl FnMut(&str, &mut String)) {
+    match value {
+        Value::String(text) => edit(name, text),
+        Value::Array(items) => items.iter_mut().for_each(|item| edit_texts(name, item, edit)),
+        Value::Object(members) => {
+            for (key, member) in members {
+                edit_texts(format!("{name}.{key}").trim_start_matches('.'), member, edit);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Replaces a credential in a text. A short one could be a part of it by chance, so it counts only as a whole.
+pub(crate) fn replace_credential(text: &str, plain: &str, reference: &str) -> String {
+    const SHORTEST_PART: usize = 12;
+
+    if text == plain || plain.len() >= SHORTEST_PART {
+        text.replace(plain, reference)
+    } else {
+        text.to_owned()
+    }
+}
+
+/// What is known about a response beside its data.
+pub struct Response<'r> {
+    /// The resource with its new properties, and with the attributes of the response before.
+    pub state: &'r ResourceState,
+    pub used: &'r [UsedAttribute],
+    pub place: KeptResponse<'r>,
+    pub execution: &'r str,
+}
+
+impl Response<'_> {
+    /// Returns the data as it goes on record.
+    pub fn conceal(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
+        if data.get(NO_ECHO).is_some() {
+            store.keep_response(self.place.call, self.execution, data);
+            let mut masked: Value = data
+                .as_object()
+                .into_iter()
+                .flat_map(Map::keys)
+                .map(|name| (redactor.text(name), MASK))
+                .collect();
+            masked[NO_ECHO] = json!(self.place.to_string());
+            return masked;
+        }
+
+        let mut concealed = data.clone();
+        self.state.edit_credentials(&mut concealed, |name, text| {
+            *text = store.conceal_credential(text, &self.delimiters(name));
+        });
+        let mut concealed = store.conceal_secrets(&concealed, redactor);
+
+        // A secret that the handler has repeated before may not have been read this time.
+        let earlier = self.state.stored_attributes().unwrap_or(&Value::Null);
+        edit_texts("", &mut concealed, &mut |name, text| {
+            let was_hidden = schema::attribute("", earlier, name)
+                .is_some_and(|value| value.is_string() && is_hidden(value));
+            if was_hidden && named_in(text).is_none() {
+                *text = store.conceal_credential(text, &self.delimiters(name));
+            }
+        });
+        concealed
+    }
+
+    fn delimiters(&self, attribute: &str) -> BTreeSet<String> {
+        self.used
+            .iter()
+            .filter(|used| used.name == attribute)
+            .flat_map(|used| used.delimiters.clone())
+            .collect()
+    }
+}
+
+impl ResourceState {
+    /// Calls a function for each credential that some data of this custom resource has in plain text. One that is also its physical id
+    /// or one of its properties is visible anyway.
+    pub(crate) fn edit_credentials(&self, data: &mut Value, mut edit: impl FnMut(&str, &mut String)) {
+        if !schema::is_custom(self.type_name()) || self.type_name() == CFN_JSON {
+            return;
+        }
+
+        let all = data.clone();
+        edit_texts("", data, &mut |name, text| {
+            let is_plain = named_in(text).is_none() && !text.contains(MASK) && !is_no_credential(text);
+            let is_visible =
+                || self.id().as_str() == text || json::strings(self.properties()).any(|own| own == text);
+            if is_plain && is_credential(self.properties(), name, &all) && !is_visible() {
+                edit(name, text);
+            }
+        });
+    }
+
+    /// Returns the names and the values of the credentials that an earlier version of cdkd has recorded as attributes.
+    pub fn exposed_credentials(&self) -> Vec<(String, String)> {
+        let mut exposed = Vec::new();
+        if let Some(attributes) = self.stored_attributes().filter(|_| schema::is_custom(self.type_name())) {
+            self.edit_credentials(&mut attributes.clone(), |name, text| {
+                exposed.push((name.to_owned(), text.clone()));
+            });
+        }
+        exposed
+    }
+
+    /// Says how the next value of an attribute is recorded if CloudFormation tells it, which does not say whether it is a secret.
+    pub(crate) fn used_attribute(&self, logical_id: LogicalId, name: &str) -> UsedAttribute {
+        let recorded = self.stored_attributes().and_then(|attributes| attributes.get(name));
+        let texts = || recorded.into_iter().flat_map(json::strings);
+
+        let visibility = match recorded {
+            Some(value) if is_hidden(value) => Visibility::Secret,
+            Some(_) if texts().all(|text| named_in(text).is_none()) => Visibility::Plain,
+            _ if is_credential(self.properties(), name, &Value::Null) => Visibility::Secret,
+            _ => Visibility::IfVisible,
+        };
+        UsedAttribute {
+            logical_id,
+            name: name.to_owned(),
+            visibility,
+            delimiters: texts().flat_map(attribute_store::delimiters_of).collect(),
+            is_list: recorded.is_some_and(Value::is_array),
+        }
+    }
+
+    /// Sets the attributes from the concealed data of a response.
+    pub(crate) fn set_response_data(&mut self, mut data: Map<String, Value>) {
+        if let Some(Value::String(place)) = data.shift_remove(NO_ECHO) {
+            self.change_own(|own| {
+                own.attribute_store.set(KeptResponse::parse(&place).map(|kept| kept.store.to_owned()));
+                own.answered.set(Some(place));
+            });
+        }
+        self.set_own_attributes(data);
+    }
+}

@@ -1,0 +1,190 @@
+//! What the handlers of `aws-cdk-lib` 2.276 do if they get a second `Create`, and which of their attributes are credentials.
+//!
+//! The sources are folders below `custom-resource-handlers/dist` in that package, unless they begin with the name of a module.
+
+use serde_json::Value;
+
+/// The types whose second create changes nothing.
+const HARMLESS: &[&str] = &[
+    // `core`, `cfn-utils-provider`: they only convert their property.
+    "Custom::AWSCDKCfnJson",
+    "Custom::AWSCDKCfnJsonStringify",
+    // `aws-s3/auto-delete-objects-handler`, `aws-ecr/auto-delete-images-handler` and
+    // `aws-synthetics/auto-delete-underlying-resources-handler`: a create does nothing.
+    "Custom::S3AutoDeleteObjects",
+    "Custom::ECRAutoDeleteImages",
+    "Custom::SyntheticsAutoDeleteUnderlyingResources",
+    // `aws-logs/log-retention-handler`: it accepts an existing log group, and sets the same retention.
+    "Custom::LogRetention",
+    // `aws-ec2/restrict-default-security-group-handler`: it accepts that the two rules are gone.
+    "Custom::VpcRestrictDefaultSG",
+    // `aws-route53/cross-account-zone-delegation-handler`: it sends an `UPSERT` of the same record.
+    "Custom::CrossAccountZoneDelegation",
+    // `aws-cloudfront/edge-function`: it reads a parameter.
+    "Custom::CrossRegionStringParameterReader",
+    // `core`, `cross-region-ssm-reader-handler`: it sets the same tags on parameters.
+    "Custom::CrossRegionExportReader",
+    // `aws-eks/kubectl-handler`: it runs `kubectl get`.
+    "Custom::AWSCDK-EKS-KubernetesObjectValue",
+    // `aws-events-targets` and `aws-opensearchservice`: they put the same policy in the same place.
+    "Custom::CloudwatchLogResourcePolicy",
+    "Custom::OpenSearchAccessPolicy",
+];
+
+/// The other types of CDK, by their beginnings. A deployment to a bucket, for example, deletes the objects that were added since.
+const OTHERS_OF_CDK: &[&str] = &[
+    "Custom::AWSCDK",
+    "Custom::CDKBucketDeployment",
+    "Custom::CrossRegionExportWriter",
+    "Custom::DeleteExistingRecordSet",
+    "Custom::DynamoDBReplica",
+    "Custom::GluePartitionIndex",
+    "Custom::S3BucketNotifications",
+    "Custom::S3ObjectCopy",
+];
+
+/// CDK's handlers whose types do not tell them from those of users, each by properties that it has.
+const PROPERTIES_OF_CDK: &[&[&str]] = &[
+    // `triggers/lambda`
+    &["HandlerArn"],
+    // `aws-certificatemanager/dns-validated-certificate-handler`
+    &["DomainName", "HostedZoneId"],
+    // `aws-stepfunctions-tasks/role-policy-handler`
+    &["eksClusterId", "eksNamespace", "roleName"],
+];
+
+/// How the actions of AWS begin that only read, and the words of those among them that generate something all the same.
+const READING: [&str; 7] = ["batchget", "describe", "get", "head", "list", "query", "scan"];
+const GENERATING: [&str; 3] = ["credential", "random", "token"];
+
+/// Actions by their beginnings, each with the end of a field of its response that is a credential although its name does not say so.
+const RETURNED_CREDENTIALS: &[(&str, &str)] = &[
+    ("createactivation", "ActivationCode"),
+    ("createapikey", "apiKey.id"),
+    ("createapikey", "value"),
+    ("createkeypair", "KeyMaterial"),
+    ("decrypt", "Plaintext"),
+    ("generate", "Plaintext"),
+    ("getapikey", "value"),
+    ("getusageplankey", "value"),
+    ("listapikeys", ".id"),
+];
+
+/// What a handler does if it is asked to create a resource that exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecondCreate {
+    Harmless,
+    /// It is one of CDK's, and may fail, overwrite or delete something.
+    Harmful,
+    /// It is the user's own.
+    Unknown,
+}
+
+pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
+    // `aws-s3/notifications-resource-handler` sets the whole configuration of its own bucket, but adds to that of another.
+    let sets_all_notifications = type_name == "Custom::S3BucketNotifications"
+        && properties["Managed"] != false
+        && properties["Managed"] != "false";
+    if HARMLESS.contains(&type_name) || sets_all_notifications {
+        return SecondCreate::Harmless;
+    }
+
+    // An `AwsCustomResource` may have any type (`custom-resources/aws-custom-resource-handler`).
+    if type_name == "Custom::AWS" || properties.get("InstallLatestAwsSdk").is_some() {
+        let only_reads = properties.get("Create").is_none_or(|call| SdkCall::parse(call).only_reads());
+        return if only_reads { SecondCreate::Harmless } else { SecondCreate::Harmful };
+    }
+
+    let has_all = |names: &&[&str]| names.iter().all(|name| properties.get(name).is_some());
+    let has_common_type = ["AWS::CloudFormation::CustomResource", "Custom::Trigger"].contains(&type_name);
+    let is_of_cdk = OTHERS_OF_CDK.iter().any(|beginning| type_name.starts_with(beginning))
+        || has_common_type && PROPERTIES_OF_CDK.iter().any(has_all);
+    if is_of_cdk { SecondCreate::Harmful } else { SecondCreate::Unknown }
+}
+
+/// Whether a call of an `AwsCustomResource` returns a credential as this attribute. `data` has all of its attributes.
+pub(crate) fn returns_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
+    ["Create", "Update"].iter().filter_map(|name| properties.get(name)).map(SdkCall::parse).any(|call| {
+        if call.decrypts
+            && let Some(parameter) = attribute.strip_suffix(".Value")
+        {
+            return data.get(format!("{parameter}.Type")).is_none_or(|kind| kind == "SecureString");
+        }
+        RETURNED_CREDENTIALS
+            .iter()
+            .any(|(action, end)| call.action.starts_with(action) && attribute.ends_with(end))
+    })
+}
+
+struct SdkCall {
+    /// In lower case, because CDK takes several spellings. It is empty if the call cannot be read.
+    action: String,
+    decrypts: bool,
+}
+
+impl SdkCall {
+    /// Early versions of CDK write the call as an object, and later ones as a text.
+    fn parse(call: &Value) -> Self {
+        let parsed: Option<Value> = call.as_str().and_then(|text| text.parse().ok());
+        let call = parsed.as_ref().unwrap_or(call);
+        Self {
+            action: call["action"].as_str().unwrap_or_default().to_lowercase(),
+            decrypts: call["parameters"].get("WithDecryption").is_some_and(|is_on| is_on != false),
+        }
+    }
+
+    fn only_reads(&self) -> bool {
+        READING.iter().any(|verb| self.action.starts_with(verb))
+            && !GENERATING.iter().any(|word| self.action.contains(word))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::SecondCreate::{Harmful, Harmless, Unknown};
+    use super::*;
+
+    fn calling(action: &str) -> Value {
+        let call = json!({ "action": action, "parameters": { "WithDecryption": action == "getParameter" } });
+        json!({ "Create": call.to_string(), "InstallLatestAwsSdk": false })
+    }
+
+    #[test]
+    fn only_what_is_known_to_be_harmless_may_be_created_again() {
+        let table = [
+            ("Custom::LogRetention", json!({}), Harmless),
+            ("Custom::AWS", calling("DescribeVpcsCommand"), Harmless),
+            ("Custom::AWS", json!({ "Delete": "{}" }), Harmless),
+            ("Custom::AWS", json!({ "Create": "{" }), Harmful),
+            ("Custom::AWS", calling("getRandomPassword"), Harmful),
+            ("Custom::Seed", calling("putItem"), Harmful),
+            ("Custom::S3BucketNotifications", json!({ "Managed": true }), Harmless),
+            ("Custom::S3BucketNotifications", json!({ "Managed": false }), Harmful),
+            ("Custom::AWSCDK-EKS-KubernetesResource", json!({}), Harmful),
+            ("Custom::Trigger", json!({ "HandlerArn": "f" }), Harmful),
+            ("Custom::Seed", json!({}), Unknown),
+        ];
+        for (type_name, properties, expected) in table {
+            assert_eq!(second_create(type_name, &properties), expected, "{type_name} {properties}");
+        }
+    }
+
+    #[test]
+    fn the_call_tells_which_attribute_is_a_credential() {
+        let table = [
+            ("getParameter", "Parameter.Value", json!({}), true),
+            ("getParameter", "Parameter.Value", json!({ "Parameter.Type": "String" }), false),
+            ("getApiKey", "value", json!({}), true),
+            ("getApiKey", "name", json!({}), false),
+        ];
+        for (action, attribute, data, expected) in table {
+            assert_eq!(
+                returns_credential(&calling(action), attribute, &data),
+                expected,
+                "{action} {attribute}"
+            );
+        }
+    }
+}
