@@ -28,7 +28,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let (resources, _) = resources(&records.record, checker.account(), &checker.key.region);
     let (mut observations, _) = checker.read_observations().await?;
     let others = OtherStacks::new(checker.invocation);
-    let seen = checker.see_all(&records.record, &others, &resources, &observations).await;
+    let secrets = checker.secrets(&records.record).await;
+    let seen = checker.see_all(&records.record, &secrets, &others, &resources, &observations).await;
     let mut found = Vec::new();
     // The resource states that change, or `None` for a resource that does not exist any more.
     let mut states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();

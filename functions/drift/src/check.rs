@@ -6,12 +6,14 @@ use cdkd_aws::edge::batches::{BatchRef, BatchResponse};
 use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::{LOCK_TIMEOUT, Session};
 use cdkd_aws::tasks::concurrently;
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::drift::observations::{self, Observations};
 use cdkd_core::drift::report::{ChangedResource, CheckedStack, NotCompared};
+use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
 use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::stack_plan::live::compare::{Differences, compare, observed};
@@ -50,6 +52,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let earlier = documents.own_part::<BatchResult>(&part).await?;
     let mut checked = earlier.map(|earlier| earlier.checked).unwrap_or_default();
     let rates = CallRates::with_most(reads_per_second);
+    let values = SecretValues::new(invocation);
     let first = checked.len();
     let others = OtherStacks::new(invocation);
     // The time that is kept to write what was found.
@@ -59,7 +62,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         if number > first && invocation.left(MARGIN).is_zero() {
             break;
         }
-        let stack_check = Checker { invocation, key, rates: &rates };
+        let stack_check = Checker { invocation, key, rates: &rates, values: &values };
         let begun = system::now();
         let until = settings::now() + if accepts { LOCK_TIMEOUT } else { Duration::ZERO };
         let mut stack = loop {
@@ -103,6 +106,7 @@ pub(crate) struct Checker<'c> {
     pub invocation: &'c Invocation,
     pub key: &'c RecordKey,
     rates: &'c CallRates,
+    values: &'c SecretValues,
 }
 
 /// What AWS has for a resource.
@@ -134,9 +138,11 @@ impl Checker<'_> {
         checked.not_compared = not_compared;
         checked.accepted_earlier = record.deploy().is_some_and(|deploy| deploy.has_accepted_changes);
         let (observations, etag) = self.read_observations().await?;
-        let seen = self.see_all(&record, others, &resources, &observations).await;
+        let secrets = self.secrets(&record).await;
+        let seen = self.see_all(&record, &secrets, others, &resources, &observations).await;
         let mut now = observations.clone();
         now.retain(&resources);
+        now.hide(&secrets);
         for (resource, seen) in resources.iter().zip(seen) {
             let (deleted, differences) = match seen {
                 Seen::Deleted => (true, Differences::default()),
@@ -187,10 +193,16 @@ impl Checker<'_> {
         Ok(checked)
     }
 
+    pub async fn secrets(&self, record: &Record) -> StackSecrets {
+        let read = self.values.of(&secrets_of(record), &self.key.region, &[]).await;
+        StackSecrets::new(record, read.ok().filter(|read| read.lost.is_empty()).map(|read| read.redactor))
+    }
+
     /// Returns what AWS has for each of the resources, in their order.
     pub async fn see_all(
         &self,
         record: &Record,
+        secrets: &StackSecrets,
         others: &OtherStacks<'_>,
         resources: &[Resource],
         observations: &Observations,
@@ -198,7 +210,13 @@ impl Checker<'_> {
         let listed = &listed_in(record);
         let reads = resources.iter().map(|resource| async move {
             let state = record.resource(&resource.address);
-            let seen = self.see(resource, state.as_ref(), observations.of(resource), listed, others).await;
+            let mut seen =
+                self.see(resource, state.as_ref(), observations.of(resource), listed, others).await;
+            if let Ok(Seen::Model(model, differences)) = &mut seen {
+                secrets.hide(model);
+                secrets.hide_in(differences);
+            }
+
             seen.unwrap_or_else(|error| Seen::NotCompared {
                 reason: error.message().to_owned(),
                 unreadable: true,

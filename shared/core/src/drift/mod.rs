@@ -12,5 +12,6 @@
 
 pub mod observations;
 pub mod report;
+pub mod secrets;
 pub mod settings;
 pub mod steps;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::secrets::StackSecrets;
 use crate::digest::Digest;
 use crate::error::Result;
 use crate::format::{self, Format, Unreadable};
@@ -72,6 +73,11 @@ impl Observations {
         let observed =
             Observed { identifier: resource.identifier.clone(), deployed: digest(resource), model };
         self.resources.insert(resource.name(), observed);
+    }
+
+    /// Hides the secrets that earlier versions of cdkd have not recognized.
+    pub fn hide(&mut self, secrets: &StackSecrets) {
+        self.resources.values_mut().for_each(|observed| secrets.hide(&mut observed.model));
     }
 
     /// Forgets all resources but these.

@@ -76,7 +76,12 @@ fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
         return false;
     }
     let mut names = path.iter().filter(|segment| *segment != "*").map(|name| name.to_lowercase());
-    names.any(|name| has_secret_word(&name))
+    // A subscription may belong to another stack, whose secrets are not known here.
+    let is_endpoint = path.first().is_some_and(|first| first == "Subscription")
+        && path.last().is_some_and(|last| last == "Endpoint");
+
+    is_endpoint
+        || names.any(|name| has_secret_word(&name))
         || is_user_defined(schema, path)
         || text.len() > LONGEST
         || text.contains(HEAD)

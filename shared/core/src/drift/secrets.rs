@@ -1,0 +1,70 @@
+//! Hides the secrets of a stack in all that is read for it. A resource may repeat what another one has got, as a topic repeats the
+//! endpoints of its subscriptions.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::json::edit_strings;
+use crate::secrets::chance::{KnownTexts, is_arn, is_common};
+use crate::secrets::redactor::Redactor;
+use crate::stack_plan::live::compare::Differences;
+use crate::stack_plan::live::shown::HIDDEN;
+use crate::state::Record;
+use crate::value::Secret;
+
+pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
+    let mut secrets = BTreeSet::new();
+    for (_, state) in record.resource_states() {
+        secrets.extend(state.lifted().secrets().into_iter().cloned());
+    }
+    secrets
+}
+
+pub struct StackSecrets {
+    /// There is none if a secret cannot be read. Then any text that the record lacks may have it.
+    redactor: Option<Redactor>,
+    on_record: KnownTexts,
+}
+
+impl StackSecrets {
+    pub fn new(record: &Record, redactor: Option<Redactor>) -> Self {
+        let mut on_record = KnownTexts::default();
+        if redactor.as_ref().is_none_or(|redactor| !redactor.is_empty()) {
+            on_record.add_all(&record.content());
+        }
+        Self { redactor, on_record }
+    }
+
+    fn may_be_in(&self, text: &str) -> bool {
+        let is_new = |part: &str| !is_arn(text) && !self.on_record.contains(part);
+        match &self.redactor {
+            Some(redactor) => {
+                redactor.find(text).into_iter().filter_map(|found| text.get(found.range)).any(is_new)
+            }
+            None => !is_common(text) && is_new(text),
+        }
+    }
+
+    /// Hides whole texts, so that later comparisons leave them out.
+    pub fn hide(&self, value: &mut Value) {
+        edit_strings(value, &mut |text| {
+            if self.may_be_in(text) {
+                HIDDEN.clone_into(text);
+            }
+        });
+    }
+
+    pub fn hide_in(&self, differences: &mut Differences) {
+        for difference in differences.deployed.iter_mut().chain(&mut differences.others) {
+            difference.before.iter_mut().chain(&mut difference.now).for_each(|value| self.hide(value));
+
+            // The place has the keys of items.
+            if let Some((list, key)) = difference.property.split_once('[')
+                && self.may_be_in(key.split(']').next().unwrap_or(key))
+            {
+                difference.property = format!("{list}[{HIDDEN}]");
+            }
+        }
+    }
+}
