@@ -9,6 +9,7 @@ use std::rc::Rc;
 use cdkd_aws::Invocation;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::run::Run;
 use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::clean::SecretVersions;
 use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
@@ -20,6 +21,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Map, Value};
 use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
+
+use crate::exposed::move_credentials;
 
 /// How many objects of one stack are read at the same time.
 const OBJECTS: usize = 16;
@@ -98,6 +101,7 @@ struct ReadStack {
 /// Reads the documents for one batch.
 pub(crate) struct Documents<'d> {
     invocation: &'d Invocation,
+    run: &'d Run,
     /// The units of the batch by their stacks.
     units: BTreeMap<&'d RecordKey, &'d Unit>,
     stacks: RefCell<BTreeMap<RecordKey, Rc<OnceCell<Rc<ReadStack>>>>>,
@@ -105,7 +109,7 @@ pub(crate) struct Documents<'d> {
 }
 
 impl<'d> Documents<'d> {
-    pub fn new(invocation: &'d Invocation, units: &'d [Unit]) -> Self {
+    pub fn new(invocation: &'d Invocation, run: &'d Run, units: &'d [Unit]) -> Self {
         let stack = |unit: &'d Unit| match &unit.owner {
             Owner::Stack(key) => Some((key, unit)),
             Owner::Run { .. } => None,
@@ -113,6 +117,7 @@ impl<'d> Documents<'d> {
 
         Self {
             invocation,
+            run,
             units: units.iter().filter_map(stack).collect(),
             stacks: RefCell::default(),
             bytes_ahead: Cell::new(0),
@@ -132,7 +137,12 @@ impl<'d> Documents<'d> {
     }
 
     async fn read_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
-        let (bodies, mentions) = self.read_unit(unit, region).await?;
+        let (bodies, mut mentions) = self.read_unit(unit, region).await?;
+        if let Owner::Stack(key) = &unit.owner
+            && !mentions.generated.is_empty()
+        {
+            mentions.secrets.extend(move_credentials(self.invocation, self.run, key, &bodies).await?);
+        }
 
         Ok(Rc::new(ReadStack { bodies: RefCell::new(Some(bodies)), mentions, exists: true }))
     }

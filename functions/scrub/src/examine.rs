@@ -69,7 +69,7 @@ impl<'e> Examiner<'e> {
         Ok(Self {
             invocation,
             run: &batch.run,
-            documents: Documents::new(invocation, units),
+            documents: Documents::new(invocation, &batch.run, units),
             values: SecretValues::new(invocation),
             batch: batch.batch,
             first,

@@ -11,12 +11,14 @@
 
 mod documents;
 mod examine;
+mod exposed;
 mod finish;
 mod knowledge;
 mod list;
 mod matches;
 mod remove;
 mod unit;
+mod uploads;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};

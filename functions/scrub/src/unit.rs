@@ -19,6 +19,7 @@ use crate::examine::Examiner;
 use crate::knowledge::Knowledge;
 use crate::matches::{Matches, find_matches};
 use crate::remove::remove;
+use crate::uploads;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
@@ -208,6 +209,7 @@ impl<'s> UnitSearch<'s> {
 
         let examined = &mut self.progress.examined;
         examined.add(&findings, run.dry_run);
+        examined.warnings.extend(uploads::warnings(invocation, &with_secrets).await?);
 
         // An earlier try may have removed secrets, and then died.
         let documents = invocation.runs.documents(run);

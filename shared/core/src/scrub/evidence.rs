@@ -14,6 +14,7 @@ use crate::json;
 use crate::name::{Account, RecordKey, Region};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
+use crate::secrets::attribute_store::is_kept;
 use crate::secrets::chance::{KnownTexts, is_arn, is_common};
 use crate::secrets::dynamic_reference::find_all;
 use crate::state::{Record, ResourceState};
@@ -54,8 +55,10 @@ impl Evidence {
 
     /// Returns why a match has to stay, or `None` if it is a leak that can be removed.
     pub(super) fn obstacle(&self, secret: &Secret, part: &str, is_credential: bool) -> Option<Obstacle> {
-        if secret.minted.is_some() {
-            return self.inputs.contains(part).then_some(Obstacle::InApp);
+        if let Some(minted) = &secret.minted {
+            // What a handler has generated cannot be read again, so a resource that still has it must not get a mask.
+            let is_needed = schema::is_custom(&minted.type_name) && self.computed.contains(part);
+            return (is_needed || self.inputs.contains(part)).then_some(Obstacle::InApp);
         }
         if self.public.contains(part) {
             return Some(Obstacle::Chance);
@@ -68,7 +71,9 @@ impl Evidence {
         }
 
         let may_be_imported = self.foreign.contains(part) || self.in_outputs.contains(&secret.token);
-        let is_deployed = self.inputs.contains(part) || self.computed.contains(part) && !may_be_imported;
+        // A field of an attribute store never changes, so its reference always means the same.
+        let is_computed = self.computed.contains(part) && !may_be_imported && !is_kept(secret);
+        let is_deployed = self.inputs.contains(part) || is_computed;
         is_deployed.then_some(Obstacle::InApp)
     }
 
@@ -156,6 +161,9 @@ impl Evidence {
     fn add_used_attributes(&mut self, record: &Record, templates: &str) {
         for (id, state) in record.resource_states().filter(|(_, state)| schema::is_custom(state.type_name()))
         {
+            for (_, plain) in state.exposed_credentials() {
+                self.inputs.add(&plain);
+            }
             for (name, value) in state.attributes() {
                 if templates.contains(&format!("{},\"{name}", json!(id)))
                     || templates.contains(&format!("{id}.{name}"))

@@ -55,24 +55,31 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
         output_reads: Value,
     }
 
-    if may_have_secrets(body) || schema::names_minted_secrets(body) {
+    let has_handlers = ["Custom::", "::CustomResource"]
+        .iter()
+        .any(|mark| memchr::memmem::find(body, mark.as_bytes()).is_some());
+    if has_handlers || may_have_secrets(body) || schema::names_minted_secrets(body) {
         return serde_json::from_slice(body);
     }
     let Reads { imports, output_reads } = serde_json::from_slice(body)?;
     Ok([("imports".to_owned(), imports), ("outputReads".to_owned(), output_reads)].into_iter().collect())
 }
 
-/// Returns the secrets that AWS has generated and that a record has in plain text (requirement S16), each with its plaintext.
+/// Returns the secrets that AWS or a handler has generated and that a record has in plain text (requirement S16), each with its plaintext.
 pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<String>)> {
     let mut found = Vec::new();
     for value in resource_states(record) {
         let attributes = value["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
         // Only few types have such secrets, and parsing a resource state copies it.
-        if attributes.is_empty() {
+        if attributes.is_empty() && !value["resourceType"].as_str().is_some_and(schema::is_custom) {
             continue;
         }
 
         let Some(state) = ResourceState::from_value(value) else { continue };
+        for (name, plain) in state.exposed_credentials() {
+            found.push((generated(state.type_name(), state.id(), &name), Zeroizing::new(plain)));
+        }
+
         let identifier = state.cloud_control_id().unwrap_or(PhysicalId::unknown());
         if let Some(plain) =
             SecretIdentifier::parse(state.type_name(), identifier).and_then(SecretIdentifier::credential)

@@ -474,6 +474,12 @@ impl Report {
                 say(2, warning);
             }
         }
+        say(0, "");
+        say(
+            0,
+            "A stack is searched only for the secrets to which it refers, or which its handlers and its producers have passed to it.",
+        );
+
         let removed: usize = self.examined.iter().map(|examined| examined.removed_versions).sum();
         say(0, "");
         say(

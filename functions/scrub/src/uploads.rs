@@ -1,0 +1,41 @@
+//! Names the uploads from which templates with secrets have come. They are the user's files, so they are not changed.
+
+use std::collections::BTreeSet;
+
+use cdkd_aws::Invocation;
+use cdkd_core::Result;
+use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::text::quoted;
+use serde_json::Value;
+
+/// Returns a warning for each such upload, unless it is known to be gone.
+pub(crate) async fn warnings(
+    invocation: &Invocation,
+    with_secrets: &[StoredObject],
+) -> Result<BTreeSet<String>> {
+    let store = &invocation.aws.store;
+    let runs: BTreeSet<&str> = with_secrets
+        .iter()
+        .filter_map(|object| Some(object.key.strip_prefix("runs/")?.split_once("/templates/")?.0))
+        .collect();
+
+    let mut warnings = BTreeSet::new();
+    for run in runs {
+        let found = store.get(&invocation.settings.runs_bucket, &format!("runs/{run}/assembly.json")).await?;
+        let assembly: Value =
+            found.and_then(|found| serde_json::from_slice(&found.body).ok()).unwrap_or_default();
+        let address = assembly["upload"]["address"].as_str().unwrap_or_default();
+        let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { continue };
+
+        // This role may list only the buckets of the installation.
+        if store.list(bucket, key).await.is_ok_and(|listed| listed.is_empty()) {
+            continue;
+        }
+        let recursive = if address.ends_with('/') { " --recursive" } else { "" };
+        warnings.insert(format!(
+            "an upload still has a secret; delete it with `aws s3 rm {}{recursive}`",
+            quoted(address)
+        ));
+    }
+    Ok(warnings)
+}
