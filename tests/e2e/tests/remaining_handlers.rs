@@ -1,0 +1,114 @@
+//! Custom resources that remain with CloudFormation after an adoption, and the values that they have returned.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::fs;
+
+use cdkd_e2e::{Handler, Stack, World, setting, success, world, world_of_cloud_control};
+use cdkd_test_support::Query;
+use serde_json::{Value, json};
+
+use crate::adopt_production::{attribute, create, lookup, role, value};
+use crate::adopt_remains::{give_back, take_over};
+use crate::command::{folder, run, text};
+
+/// Returns the token of a function that passes requests on to a handler. The emulator's CloudFormation calls only functions.
+fn relay(world: &World, stack: &str, handler: &Handler) -> String {
+    let code = format!(
+        "import boto3, json\ndef handler(event, context):\n    boto3.client('sns').publish(TopicArn='{}', Message=json.dumps(event))\n",
+        handler.token
+    );
+    let policy = json!({ "Statement": [{ "Effect": "Allow", "Action": "sns:Publish", "Resource": "*" }] });
+    let mut resources = lookup();
+    resources.as_object_mut().unwrap().remove("Lookup");
+    resources["Role"]["Properties"]["Policies"] =
+        json!([{ "PolicyName": "relay", "PolicyDocument": policy }]);
+    resources["Handler"]["Properties"]["Code"]["ZipFile"] = json!(code);
+
+    let name = format!("{stack}Relay");
+    world.deploy(Stack::with(&name, &resources));
+    world.row(&name, "Handler")["attributes"]["Arn"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_remaining_resource_is_updated_undone_replaced_and_deleted_with_one_create() {
+    let world = world_of_cloud_control();
+    let name = "RemainsAlive";
+    let handler = Handler::new(&world, "remains-alive", |event| {
+        let properties = &event["ResourceProperties"];
+        let status = if properties["Size"] == "bad" { "FAILED" } else { "SUCCESS" };
+        let more = json!({ "Status": status, "Reason": "too large", "Data": { "Size": properties["Size"] } });
+        Some(success(event, properties["Name"].as_str().unwrap(), &more))
+    });
+    let token = relay(&world, name, &handler);
+    let template = |id: &str, size: &str| {
+        let properties = json!({ "ServiceToken": token, "Name": id, "Size": size });
+        let used = setting(&json!({ "Fn::Sub": "${Thing}/${Thing.Size}" }));
+        json!({ "Resources": { "Thing": { "Type": "Custom::Thing", "Properties": properties }, "Used": used } })
+    };
+    let deploy = |id: &str, size: &str| world.try_deploy(Stack::new(name, &template(id, size)));
+    create(&world, name, &template("one", "1"));
+    take_over(&world, name);
+    assert_eq!(handler.take(), ["Create"]);
+
+    deploy("one", "bad").refused("ProvisioningFailed");
+    assert_eq!(handler.seen().last().unwrap()["ResourceProperties"]["Size"], "1");
+    handler.take();
+
+    deploy("two", "3").output();
+    assert_eq!(value(&world, name, "Used"), "two/3");
+    assert_eq!(handler.take(), ["Update one", "Delete one"]);
+
+    give_back(&world, name);
+    take_over(&world, name);
+    assert_eq!(handler.take(), [""; 0]);
+
+    world.fail("AWS::SSM::Parameter", "UPDATE", "undone/2");
+    deploy("undone", "2").refused("ProvisioningFailed");
+    assert_eq!(value(&world, name, "Used"), "two/3");
+    assert_eq!(handler.take(), ["Update two", "Delete undone"]);
+
+    world.destroy(name);
+    assert_eq!(handler.take(), ["Delete two"]);
+}
+
+#[test]
+fn what_an_adoption_has_hidden_works_in_a_key_in_a_rule_and_in_the_file_of_outputs() {
+    let world = world();
+    let api = world.aws.api();
+    let name = "RemainsUsed";
+    let issuer = "issuer/7Fq2Lm9Xw4";
+    let handler = Handler::new(&world, "remains-used", move |event| {
+        let parsed = event["ResourceProperties"]["Value"].as_str().map(|text| text.parse::<Value>().unwrap());
+        let data = json!({ "Issuer": issuer, "Range": "192.0.2.7/32", "Value": parsed });
+        Some(success(event, "used", &json!({ "Data": data })))
+    });
+    let token = relay(&world, name, &handler);
+    let condition = json!({ "Fn::Sub": r#"{"${Lookup.Issuer}:sub":"pod"}"# });
+    let mut template = json!({ "Resources": {
+        "Lookup": { "Type": "Custom::Lookup", "Properties": { "ServiceToken": token } },
+        "Json": { "Type": "Custom::AWSCDKCfnJson", "Properties": { "ServiceToken": token, "Value": condition } },
+        "Pod": role("lambda"),
+        "Group": { "Type": "AWS::EC2::SecurityGroup", "Properties": { "GroupDescription": "office" } },
+        "Rule": { "Type": "AWS::EC2::SecurityGroupIngress", "Properties": {
+            "GroupId": attribute("Group", "GroupId"), "IpProtocol": "-1", "CidrIp": attribute("Lookup", "Range"),
+        } },
+    } });
+    let statement = "/Resources/Pod/Properties/AssumeRolePolicyDocument/Statement/0";
+    template.pointer_mut(statement).unwrap()["Condition"] =
+        json!({ "StringEquals": attribute("Json", "Value") });
+    create(&world, name, &template);
+    take_over(&world, name);
+
+    template.pointer_mut(statement).unwrap()["Sid"] = json!("Edited");
+    template["Outputs"]["Issuer"]["Value"] = attribute("Lookup", "Issuer");
+    let app = folder(&world, name, &Stack::new(name, &template).into());
+    let file = world.aws.folder().join("remains-used.json");
+    run(api, &["deploy", text(&app), "--yes", "--outputs-file", text(&file)]).shows("deployed");
+    assert_eq!(fs::read_to_string(file).unwrap().parse::<Value>().unwrap()[name]["Issuer"], issuer);
+
+    let found = api.query(Query::Iam, "GetRole", &[("RoleName", &world.physical_id(name, "Pod"))]).unwrap();
+    let trust = found.get("Role/AssumeRolePolicyDocument").unwrap();
+    assert!(trust.contains("Edited") && trust.contains("7Fq2Lm9Xw4"), "{trust}");
+    give_back(&world, name);
+}
