@@ -33,7 +33,8 @@ impl Client {
     /// # Errors
     /// Returns the error of the function, or that of Lambda.
     pub async fn invoke(&self, function: &str, payload: &Value) -> Result<Value> {
-        let sent = cdkd_http::lambda::invoke(&self.config, &self.region, function, payload).await;
+        let config = self.config.to_builder().timeout_config(crate::time_limits::of_invocation()).build();
+        let sent = cdkd_http::lambda::invoke(&config, &self.region, function, payload).await;
         let doing = format!("invoke `{function}`");
         let response = sent.map_err(|mut failure| {
             // Lambda names the kind of an error only in a header.

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::{DESCRIPTION, Package, defaults, unusable};
+use crate::time_limits::of_upload;
 
 /// The name of the CloudFormation stack that contains cdkd.
 const STACK: &str = "cdkd";
@@ -319,7 +320,12 @@ impl Client {
                 continue;
             }
             let put = self.s3.put_object().bucket(bucket).key(&key).expected_bucket_owner(&self.account);
-            let sent = put.body(ByteStream::from(content.clone())).send().await;
+            let sent = put
+                .body(ByteStream::from(content.clone()))
+                .customize()
+                .config_override(of_upload(content.len()))
+                .send()
+                .await;
             sent.map_err(|error| Error::of_sdk(&error, &doing))?;
             last = Some((key, content));
         }

@@ -33,6 +33,7 @@ mod runs;
 mod search;
 mod secrets;
 mod stacks;
+mod time_limits;
 mod upload;
 
 use aws_config::SdkConfig;
@@ -88,6 +89,19 @@ impl Client {
             Error::of(Code::NoCredentials, "no region is configured")
                 .hint("set `AWS_REGION` to the region of cdkd")
         })?;
+
+        for (is_on, setting) in
+            [(config.use_fips(), "use_fips_endpoint"), (config.use_dual_stack(), "use_dualstack_endpoint")]
+        {
+            if is_on == Some(true) {
+                let message = format!(
+                    "`{setting}` is on, but cdkd and its functions use only the standard endpoints of AWS"
+                );
+                return Err(Error::of(Code::InvalidInput, message)
+                    .hint(format!("if you may use those, set `AWS_{}=false`", setting.to_uppercase())));
+            }
+        }
+
         let caller = aws_sdk_sts::Client::new(config).get_caller_identity().send().await;
         let caller = caller.map_err(|error| Error::of_sdk(&error, "find out whose credentials these are"))?;
         Ok(Self {

@@ -23,7 +23,7 @@ use crate::connection::{http_client, trusting};
 use crate::mfa::{self, RolesWithMfa};
 
 /// How long a sign-in may take. A `credential_process` may wait for a person.
-const SIGN_IN: Duration = Duration::from_mins(10);
+pub(crate) const SIGN_IN: Duration = Duration::from_mins(10);
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -62,6 +62,7 @@ async fn load(name: &str, is_chosen: bool) -> SdkConfig {
     let http = http_client(tls.clone().unwrap_or_default());
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
         .http_client(http.clone())
+        .timeout_config(crate::time_limits::ordinary())
         .identity_cache(IdentityCache::lazy().load_timeout(SIGN_IN).build())
         .profile_files(files.clone())
         .profile_name(name);

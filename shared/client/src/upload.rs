@@ -26,6 +26,7 @@ use serde_json::Value;
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::unusable;
+use crate::time_limits::of_upload;
 
 /// How well archives are compressed, from 1 to 9.
 const LEVEL: u32 = 6;
@@ -443,7 +444,9 @@ impl Client {
         }
         report("uploading", 0, size);
         let put = self.s3.put_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
-        let sent = put.body(ByteStream::from(body.next_part()?)).send().await;
+        let whole = body.next_part()?;
+        let limits = of_upload(whole.len());
+        let sent = put.body(ByteStream::from(whole)).customize().config_override(limits).send().await;
         sent.map(drop)
             .map_err(|error| self.explain(Failure::of(&error), &format!("upload the assembly to `{bucket}`")))
     }
@@ -504,8 +507,13 @@ impl Client {
             async move {
                 let (length, piece) = piece.map(|piece| (piece.len(), ByteStream::from(piece)))?;
                 let request = self.s3.upload_part().bucket(bucket).key(key).upload_id(id).part_number(number);
-                let response =
-                    request.body(piece).send().await.map_err(|error| Error::of_sdk(&error, doing))?;
+                let response = request
+                    .body(piece)
+                    .customize()
+                    .config_override(of_upload(length))
+                    .send()
+                    .await
+                    .map_err(|error| Error::of_sdk(&error, doing))?;
                 Ok::<_, Error>((part(number, response.e_tag), length))
             }
         });

@@ -230,7 +230,12 @@ pub fn home_of_iam(region: &Region) -> Region {
     let home = match region.partition().name {
         "aws-cn" => "cn-north-1",
         "aws-us-gov" => "us-gov-west-1",
-        _ => "us-east-1",
+        "aws-iso" => "us-iso-east-1",
+        "aws-iso-b" => "us-isob-east-1",
+        "aws-iso-e" => "eu-isoe-west-1",
+        "aws-iso-f" => "us-isof-south-1",
+        "aws" => "us-east-1",
+        _ => region.as_str(),
     };
     home.parse().unwrap_or_else(|_| region.clone())
 }

@@ -13,6 +13,7 @@ fn endpoint(region: &Region) -> (String, Region) {
         "aws-us-gov" => ("route53.us-gov", "us-gov-west-1"),
         "aws-iso" => ("route53", "us-iso-east-1"),
         "aws-iso-b" => ("route53", "us-isob-east-1"),
+        "aws-iso-e" => ("route53", "eu-isoe-west-1"),
         "aws-iso-f" => ("route53", "us-isof-south-1"),
         _ => ("route53", region.as_str()),
     };
