@@ -7,6 +7,7 @@ which was validated against AWS.
 from __future__ import annotations
 
 import json
+import re
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -36,6 +37,8 @@ def _denial(stack: Json, action: str, logical_id: str, type_name: str) -> str | 
         and all(_covers(condition, "ResourceType", type_name) for condition in statement.get("Condition", {}).values())}
     if effects == {"Allow"}:
         return None
+    if not effects:
+        return "Action not allowed by stack policy"
     return (f"Action denied by stack policy: Statement does not allow [{action}] "
             f"for resource [LogicalResourceId/{logical_id}];")
 
@@ -54,16 +57,27 @@ def _denial_of_template(stack: Json, template: Json) -> str | None:
     return None
 
 
+def _unknown_id(policy: str, template: Json) -> str | None:
+    """Returns a logical id that a policy names, and that a template lacks."""
+    named: list[str] = re.findall(r'"LogicalResourceId/(\w+)"', policy)
+    return next((logical_id for logical_id in named if logical_id not in template.get("Resources", {})), None)
+
+
 def install() -> None:
     from ministack.services import cloudformation
     from ministack.services.cloudformation import changesets, handlers, provisioners, stacks
-    from ministack.services.cloudformation.helpers import _p
+    from ministack.services.cloudformation.helpers import _error, _p
 
     update, deploy = cloudformation._ACTION_HANDLERS["UpdateStack"], stacks._deploy_stack_async
     replaces, update_resource = provisioners._replacing_change, stacks._update_resource
     replace = provisioners._replace_resource
 
     def update_stack(params: Json) -> Any:
+        body = _p(params, "TemplateBody")
+        policy = _p(params, "StackPolicyDuringUpdateBody") + _p(params, "StackPolicyBody")
+        if policy and body.startswith("{") and (unknown := _unknown_id(policy, json.loads(body))):
+            return _error("ValidationError", f"Error validating stack policy: Unknown logical id '{unknown}'")
+
         response = update(params)
         if response[0] == 200:
             stack = handlers._resolve_stack(_p(params, "StackName"))

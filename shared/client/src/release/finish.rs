@@ -1,6 +1,5 @@
 //! The last step of a release: a stack that has imported its resources gets the template of the app.
 
-use aws_sdk_cloudformation::types::{ChangeAction, ResourceChange};
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::release;
 use cdkd_core::release::{Deployed, InlinePolicy};
@@ -77,8 +76,6 @@ impl ReleasedStack<'_> {
 
         // A change set cannot know the values of new resources, and takes no stack policy. All that leaves is retained, or is a
         // placeholder of cdkd.
-        let leaving = changes.iter().filter(|change| change.action() == Some(&ChangeAction::Remove));
-        let leaving: Vec<&str> = leaving.filter_map(ResourceChange::logical_resource_id).collect();
         let (body, url) = self.body(template).await?;
         let update = self
             .api
@@ -90,7 +87,7 @@ impl ReleasedStack<'_> {
             .set_tags(settings.tags)
             .set_notification_arns(settings.topics)
             .set_capabilities(Some(capabilities()))
-            .stack_policy_during_update_body(stack_policy::deleting_only(&leaving))
+            .stack_policy_during_update_body(stack_policy::NO_REPLACEMENT)
             // A rollback would delete what the update has created. Among this are policies that have taken the places of others.
             .disable_rollback(true);
 

@@ -17,29 +17,33 @@ pub const DENY_ALL: &str =
 pub const ALLOW_ALL: &str =
     r#"{"Statement":[{"Effect":"Allow","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
 /// Lets an update change resources, also their metadata, but neither replace nor delete them.
-pub const ONLY_MODIFY: &str =
-    r#"{"Statement":[{"Effect":"Allow","Action":"Update:Modify","Principal":"*","Resource":"*"}]}"#;
+pub const ONLY_MODIFY: &str = concat!(
+    r#"{"Statement":[{"Effect":"Allow","Action":"Update:*","Principal":"*","Resource":"*"},"#,
+    r#"{"Effect":"Deny","Action":["Update:Replace","Update:Delete"],"Principal":"*","Resource":"*"}]}"#,
+);
+/// Lets an update do anything but replace a resource.
+pub const NO_REPLACEMENT: &str = concat!(
+    r#"{"Statement":[{"Effect":"Allow","Action":"Update:*","Principal":"*","Resource":"*"},"#,
+    r#"{"Effect":"Deny","Action":"Update:Replace","Principal":"*","Resource":"*"}]}"#,
+);
 
 /// How many characters a policy may have (AWS CloudFormation API Reference, `SetStackPolicy`).
 pub(crate) const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
-/// Returns the policy for the update that undoes an adoption. It may delete only the secret of the probes, if the template has that.
+/// Returns the policy for the update that undoes an adoption, and deletes the secret of the probes. A policy may name no logical id that
+/// its template lacks, so it has the type of that.
 pub fn for_undo(adopting: &Value) -> String {
-    deleting_only(probes::secret_name(adopting).map(|_| probes::SECRET).as_slice())
-}
-
-/// Returns the policy that allows changes in place, no replacement, and the deletes of only these resources.
-pub fn deleting_only(logical_ids: &[&str]) -> String {
-    if logical_ids.is_empty() {
+    let Some(type_name) = adopting["Resources"][probes::SECRET].get("Type") else {
         return ONLY_MODIFY.to_owned();
-    }
+    };
 
-    let resources: Vec<String> = logical_ids.iter().map(|id| format!("LogicalResourceId/{id}")).collect();
+    let of_probes = json!({ "StringEquals": { "ResourceType": [type_name] } });
     let statements = json!([
         { "Effect": "Allow", "Action": MODIFY, "Principal": "*", "Resource": "*" },
-        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": resources },
+        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": "*", "Condition": of_probes },
+        { "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "*" },
     ]);
     json!({ "Statement": statements }).to_string()
 }

@@ -6,6 +6,33 @@ use crate::services::Operation;
 /// How the reason begins if CloudFormation has refused a template before it has changed anything.
 pub const VALIDATION_FAILED: &str = "the validation has failed";
 
+/// What a text of CloudFormation means. It has the one code `ValidationError` for all of these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StackMessage {
+    NoUpdates,
+    /// A statement of the stack policy denies the update, or none allows it.
+    DeniedByPolicy,
+    /// The update replaces a resource, which CloudFormation does only if it may roll back.
+    NeedsRollback,
+    Other,
+}
+
+impl StackMessage {
+    pub fn parse(message: &str) -> Self {
+        let known = [
+            ("No updates are to be performed", Self::NoUpdates),
+            ("didn't contain changes", Self::NoUpdates),
+            ("denied by stack policy", Self::DeniedByPolicy),
+            ("not allowed by stack policy", Self::DeniedByPolicy),
+            ("Replacement type updates", Self::NeedsRollback),
+        ];
+        known
+            .into_iter()
+            .find(|(words, _)| message.contains(words))
+            .map_or(Self::Other, |(_, meaning)| meaning)
+    }
+}
+
 /// Says what the status of the stack means for an operation. `reason` is why it failed.
 pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> String) -> Status {
     let wanted = match operation {
@@ -24,7 +51,7 @@ pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> Stri
 
 /// Returns the status of a call for which CloudFormation gives this reason of its failure.
 pub fn failure_of(message: String) -> Status {
-    if message.contains("denied by stack policy") {
+    if StackMessage::parse(&message) == StackMessage::DeniedByPolicy {
         return Status::Failed { code: "ReplacementDenied".to_owned(), message };
     }
     if message.starts_with(VALIDATION_FAILED) {
