@@ -899,7 +899,7 @@ Resources:
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
               - Sid: Buckets
                 Effect: Allow
-                Action: s3:ListBucket
+                Action: [s3:ListBucket, s3:GetBucketLocation]
                 Resource:
                   - !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}"
                   - !Sub
