@@ -10,8 +10,8 @@ REQUIRED_MINISTACK = "1.5.33"
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, alarms, api_stages, async_retries, backfills, bucket_lifecycle, bucket_policies,
-                   cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions, durations,
-                   ec2, ecr,
+                   cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
+                   delete_handlers, durations, ec2, ecr,
                    event_source_mappings, events, exports, expressions, failing_patches, function_logs, functions,
                    generated_secrets, guardrails, handler_roles, iam, id_formats, imported_resources,
                    inactive_functions, invented_types, kms, lambda_permissions, lambda_versions, lingering, macros,
@@ -60,6 +60,7 @@ def install() -> None:
     macros.install()
     imported_resources.install()
     invented_types.install()
+    delete_handlers.install()
     exports.install()
     stack_outputs.install()
     stack_parameters.install()

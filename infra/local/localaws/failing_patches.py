@@ -1,7 +1,7 @@
 """Calls of Cloud Control that fail or go wrong, although the same change works through CloudFormation.
 
 Sources: go-to-k/cdkd issues 385, 5260, 6553, 6822 and 7099; pulumi-aws-native issue 968;
-cloudformation-coverage-roadmap issue 2132. The messages are not those of AWS.
+cloudformation-coverage-roadmap issue 2132; aws-cdk issue 28552. The messages are not those of AWS.
 """
 
 from __future__ import annotations
@@ -28,6 +28,13 @@ def _is_refused(type_name: str, model: Properties) -> bool:
 
 def install() -> None:
     update, find = cloudcontrol._update_with_provisioner, cloudcontrol._found_model
+    create = cloudcontrol._create_with_provisioner
+
+    def failing_create(schema: Schema, logical_id: str, desired: Properties) -> tuple[str, dict[str, Any]]:
+        has_body = "Body" in desired or "BodyS3Location" in desired
+        if schema.type_name == "AWS::ApiGatewayV2::Api" and has_body and desired.get("Tags"):
+            raise Refused("GeneralServiceException", "Redundant fields [tags] beside Body or BodyS3Location.")
+        return create(schema, logical_id, desired)
 
     def failing_update(schema: Schema, record: dict[str, Any], old: Properties, desired: Properties) -> dict[str, Any]:
         type_name = schema.type_name
@@ -45,3 +52,4 @@ def install() -> None:
         return find(schema, identifier)
 
     cloudcontrol._update_with_provisioner, cloudcontrol._found_model = failing_update, failing_find
+    cloudcontrol._create_with_provisioner = failing_create

@@ -1,4 +1,4 @@
-//! Lets CloudFormation make the updates that Cloud Control cannot make.
+//! Lets CloudFormation make the updates and deletes that Cloud Control cannot make.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::stack_update::Stage;
 use cdkd_core::provider::temporary_stack::TemporaryStack;
 use cdkd_core::provider::{Address, Progress, Provider, ProviderResult, Sent, Status};
+use cdkd_core::services::Operation;
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 
@@ -35,7 +36,9 @@ impl Provider for TemporaryStackProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let access = self.update(call)?.check_access().await;
-            Ok(access.map(|()| progress(&Stage::Changing, Status::InProgress)))
+            let first =
+                if call.intent.operation == Operation::Delete { Stage::Importing } else { Stage::Changing };
+            Ok(access.map(|()| progress(&first, Status::InProgress)))
         })
     }
 
@@ -55,7 +58,11 @@ impl Provider for TemporaryStackProvider<'_> {
 
             let response = self.update(call)?.advance(&stage).await;
             let response = secrets.gated(response, |mut next| {
-                if let (Stage::Changing, Some(Stage::Failed { message, .. })) = (&stage, &mut next) {
+                if let (
+                    Stage::Changing | Stage::Importing | Stage::Deleting,
+                    Some(Stage::Failed { message, .. }),
+                ) = (&stage, &mut next)
+                {
                     *message = secrets.redacted(message);
                 }
                 next

@@ -1,4 +1,4 @@
-//! The requests of an update in a [temporary stack](cdkd_core::provider::temporary_stack). Each of them may be repeated.
+//! The requests of a call in a [temporary stack](cdkd_core::provider::temporary_stack). Each of them may be repeated.
 
 use cdkd_core::assembly::stack_policy::ONLY_MODIFY;
 use cdkd_core::protocol::stack_update::{Action, Stage};
@@ -13,7 +13,7 @@ use crate::references::cloudformation::CAPABILITIES;
 
 const CHANGE_SET: &str = "import";
 
-/// One update through CloudFormation.
+/// One update or delete through CloudFormation.
 pub struct StackUpdate<'a> {
     pub stacks: SingleResourceStacks<'a>,
     pub stack: TemporaryStack,
@@ -37,9 +37,11 @@ impl StackUpdate<'_> {
 
         let sent = match stage.next(status) {
             Action::End => return Ok(None),
+            Action::NoteImport => return Ok(Some(Stage::Deleting)),
             Action::NoteSuccess => return Ok(Some(Stage::Changed)),
             Action::NoteFailure => {
-                return Ok(Some(Stage::failed(status, self.stacks.reason(name, Operation::Update).await)));
+                let operation = if *stage == Stage::Deleting { Operation::Delete } else { Operation::Update };
+                return Ok(Some(Stage::failed(status, self.stacks.reason(name, operation).await)));
             }
             // If this fails, the call stays open, so that the next run deletes the stack.
             Action::DeleteStack => return self.delete(status).await.map(|()| Some(stage.clone())),

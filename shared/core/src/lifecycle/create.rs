@@ -347,7 +347,9 @@ impl Engine<'_> {
         }
 
         // Two stacks could both find nothing, and no mark would tell later who owns the resource.
-        if (overwrites || !can_be_marked(&schema)) && !self.host.claim(identity, overwrites).await? {
+        if (overwrites || !can_be_marked(&schema, properties))
+            && !self.host.claim(identity, overwrites).await?
+        {
             return Err(self.name_is_taken(address, identity, "another stack is creating it"));
         }
 

@@ -15,6 +15,7 @@ use crate::run::steps::apply::{Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
+use crate::stack_plan::delete_route::DeleteWithTemplate;
 use crate::stack_plan::identity::PhysicalResource;
 use crate::stack_plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
 use crate::stack_plan::{self, Step};
@@ -269,7 +270,7 @@ impl Engine<'_> {
         let is_unsure = is_unproven || !is_unique && (remnant.is_some() || state.is_doubtful());
 
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
-        let has_marks = can_be_marked(&schema) && state.token().is_some();
+        let has_marks = can_be_marked(&schema, state.properties()) && state.token().is_some();
 
         if schema.provisionable() && (is_unsure || has_marks && !is_unique) {
             match self.read(state, &physical.type_name, &physical.identifier).await {
@@ -358,6 +359,13 @@ impl Engine<'_> {
         }
 
         let is_whole = request.type_name == state.type_name();
-        self.call(Request { body, ..request }, is_whole.then_some(state)).await
+        let request = Request { body, ..request };
+        if is_whole
+            && self.provider_for(&request, Some(state)).patches_live_model()
+            && let Some(delete) = DeleteWithTemplate::find(state)
+        {
+            return Box::pin(self.delete_in_stack(state, request, &delete)).await;
+        }
+        self.call(request, is_whole.then_some(state)).await
     }
 }

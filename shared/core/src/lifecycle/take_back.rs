@@ -249,7 +249,9 @@ impl Engine<'_> {
         if let Some(owner) = self.other_stack_with(target, state).await? {
             return Ok(Some(format!("{owner} has it in its state")));
         }
-        let needs_mark = can_be_marked(&target.schema) && state.token().is_some() && !has_generated_id(state);
+        let needs_mark = can_be_marked(&target.schema, state.properties())
+            && state.token().is_some()
+            && !has_generated_id(state);
         Ok(match by_marks(&target.schema, state, None, live, &self.key().stack) {
             Some(Ownership::Foreign(why)) => Some(why),
             None if needs_mark => Some("the resource of that name lacks the tag of its create".to_owned()),

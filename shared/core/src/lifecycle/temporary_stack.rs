@@ -1,4 +1,4 @@
-//! Gives an update to a [temporary stack](crate::provider::temporary_stack), before or after Cloud Control.
+//! Gives an update or a delete to a [temporary stack](crate::provider::temporary_stack), before or after Cloud Control.
 
 use serde_json::Value;
 
@@ -11,6 +11,7 @@ use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
 use crate::provider::{Intent, ProviderKind};
 use crate::schema;
 use crate::services::Operation;
+use crate::stack_plan::delete_route::DeleteWithTemplate;
 use crate::stack_plan::update_route::{self, Route, deviating_properties, falls_back, fits_template};
 use crate::state::ResourceState;
 
@@ -151,6 +152,40 @@ impl Engine<'_> {
             }
             end => end.map(Attempt::Sent),
         }
+    }
+
+    /// `plain` is the request that Cloud Control would get.
+    pub(super) async fn delete_in_stack(
+        &self,
+        state: &ResourceState,
+        plain: Request,
+        delete: &DeleteWithTemplate,
+    ) -> Result<End> {
+        if self.live_model(state, &self.identifier(state)).await?.is_none() {
+            return self.change(plain.then).await;
+        }
+
+        let body = temporary_stack::body(&delete.properties, &Value::Null, true);
+        let request = Request { body, ..plain.clone() };
+        let error = match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
+            Err(error) if is_failed_import(&error) => error,
+            end => return end,
+        };
+
+        let id = &plain.address;
+        let options = delete.options.join(", ");
+        if !delete.has_fallback() {
+            let message = format!("{}; only CloudFormation can delete it with {options}", error.message());
+            return Err(error
+                .with_message(message)
+                .hint("resolve the cause, or delete the resource yourself, and run the command again"));
+        }
+
+        self.log.warn(
+            id,
+            format!("`{id}` is deleted without {options}, because CloudFormation could not import it"),
+        );
+        self.call(plain, Some(state)).await
     }
 
     /// Returns the properties of the old template, and those of the new one with placeholders for secrets.

@@ -1,10 +1,11 @@
-//! The stages of an update in a [temporary stack](crate::provider::temporary_stack).
+//! The stages of an update or a delete in a [temporary stack](crate::provider::temporary_stack).
 //!
 //! Source: AWS CloudFormation User Guide, "Stack status codes".
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::stack_status::StackMessage;
 use super::stack_status::failure_of;
 use crate::provider::Status;
 use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
@@ -14,8 +15,14 @@ use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 #[serde(rename_all = "camelCase")]
 pub enum Stage {
     Changing,
+    /// The first stage of a delete.
+    Importing,
+    Deleting,
     Changed,
-    Failed { code: String, message: String },
+    Failed {
+        code: String,
+        message: String,
+    },
 }
 
 /// What comes next in a call.
@@ -25,6 +32,7 @@ pub enum Action {
     CreateChangeSet,
     ExecuteChangeSet,
     Update,
+    NoteImport,
     NoteSuccess,
     NoteFailure,
     DeleteStack,
@@ -46,11 +54,12 @@ impl Stage {
 
         match (self, status) {
             _ if is_busy => Action::Wait,
-            (Self::Changing, "DELETE_COMPLETE") => Action::CreateChangeSet,
-            (Self::Changing, "REVIEW_IN_PROGRESS") => Action::ExecuteChangeSet,
+            (Self::Changing | Self::Importing, "DELETE_COMPLETE") => Action::CreateChangeSet,
+            (Self::Changing | Self::Importing, "REVIEW_IN_PROGRESS") => Action::ExecuteChangeSet,
             (Self::Changing, "IMPORT_COMPLETE") => Action::Update,
             (Self::Changing, "UPDATE_COMPLETE") => Action::NoteSuccess,
-            (Self::Changing, _) => Action::NoteFailure,
+            (Self::Importing, "IMPORT_COMPLETE") => Action::NoteImport,
+            (Self::Changing | Self::Importing, _) | (Self::Deleting, "DELETE_FAILED") => Action::NoteFailure,
             (_, "DELETE_COMPLETE") => Action::End,
             _ => Action::DeleteStack,
         }
@@ -58,14 +67,17 @@ impl Stage {
 
     /// Returns the stage after a failure that has left the stack in this status.
     pub fn failed(status: &str, message: String) -> Self {
-        let is_replacement = ["denied by stack policy", "Replacement type updates"]
-            .iter()
-            .any(|words| message.contains(words));
-
+        let is_replacement = matches!(
+            StackMessage::parse(&message),
+            StackMessage::DeniedByPolicy | StackMessage::NeedsRollback
+        );
         let code = match (status, failure_of(message.clone())) {
             // cdkd makes a replacement itself, and only if the plan has named it.
             _ if is_replacement => "NotUpdatable".to_owned(),
-            ("IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE", Status::Failed { code, .. }) => code,
+            (
+                "IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" | "DELETE_FAILED",
+                Status::Failed { code, .. },
+            ) => code,
             _ if status.starts_with("UPDATE_") => NOT_ROLLED_BACK.to_owned(),
             _ => CANNOT_IMPORT.to_owned(),
         };
@@ -75,8 +87,8 @@ impl Stage {
     /// Returns the status with which the call ends once the stack is gone.
     pub fn outcome(self) -> Status {
         match self {
-            Self::Changing => Status::InProgress,
-            Self::Changed => Status::Success,
+            Self::Changing | Self::Importing => Status::InProgress,
+            Self::Changed | Self::Deleting => Status::Success,
             Self::Failed { code, message } => Status::Failed { code, message },
         }
     }

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::temporary_stack::NOT_ROLLED_BACK;
+use super::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 use crate::name::ResourceType;
 use crate::schema;
+use crate::services::Operation;
 use crate::state::ProvisionedBy;
 
 /// A way to manage a resource. Plans and journals store it.
@@ -16,7 +17,7 @@ pub enum ProviderKind {
     CloudControl,
     /// CloudFormation, in a stack that has no other resource.
     SingleResourceStack,
-    /// CloudFormation, in a stack that exists only for one update. No plan names it.
+    /// CloudFormation, in a stack that exists only for one call. No plan names it.
     TemporaryStack,
     /// The Lambda function or SNS topic that a custom resource names.
     Custom,
@@ -108,8 +109,10 @@ impl ProviderKind {
     }
 
     /// Whether the resource is as before after a call has failed with this code.
-    pub fn has_undone(self, code: &str) -> bool {
-        self == Self::TemporaryStack && code != NOT_ROLLED_BACK
+    pub fn has_undone(self, operation: Operation, code: &str) -> bool {
+        let is_as_before =
+            if operation == Operation::Delete { code == CANNOT_IMPORT } else { code != NOT_ROLLED_BACK };
+        self == Self::TemporaryStack && is_as_before
     }
 
     /// Whether the identifier of a call names a CloudFormation stack, which rolls a failed update back by itself.

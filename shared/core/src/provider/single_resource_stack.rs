@@ -300,7 +300,8 @@ pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<Strin
     let schema = schema::lookup(state.type_name()).filter(|schema| schema.provisionable())?;
     let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
-    let identifier: IndexMap<String, String> = names.zip(identifier.split('|').map(str::to_owned)).collect();
+    let identifier: IndexMap<String, String> =
+        names.zip(schema.split_identifier(&identifier).map(str::to_owned)).collect();
     (identifier.len() == schema.primary_identifier.len()).then_some(identifier)
 }
 

@@ -1,5 +1,5 @@
-//! An update that CloudFormation makes in the place of Cloud Control. It imports the resource into a stack, changes it, and deletes
-//! the stack without it. All of that is one call, so no record ever knows the stack.
+//! An update or a delete that CloudFormation makes in the place of Cloud Control. It imports the resource into a stack. Then it changes
+//! it and deletes the stack without it, or deletes both. All of that is one call, so no record ever knows the stack.
 //!
 //! Source: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack".
 
@@ -9,6 +9,7 @@ use super::{Intent, mark, single_resource_stack};
 use crate::error::Result;
 use crate::name::StackName;
 use crate::schema;
+use crate::services::Operation;
 use crate::value::Node;
 
 /// The code of a call in which CloudFormation has not got the resource.
@@ -36,18 +37,20 @@ impl TemporaryStack {
     pub fn new(stack: &StackName, intent: &Intent) -> Result<Self> {
         let logical_id = intent.address.logical_id();
         let body = Node::from_document(&intent.body)?.stored().unwrap_or_default();
+        let (verb, policy) =
+            if intent.operation == Operation::Delete { ("deletes", "Delete") } else { ("updates", "Retain") };
         let template = |properties: &Value| {
             json!({
-                "Description": format!("cdkd updates `{logical_id}` of {stack} through this stack, and then deletes it."),
+                "Description": format!("cdkd {verb} `{logical_id}` of {stack} through this stack, and then deletes it."),
                 "Resources": { logical_id.as_str(): {
                     "Type": intent.type_name, "Properties": properties,
-                    "DeletionPolicy": "Retain", "UpdateReplacePolicy": "Retain",
+                    "DeletionPolicy": policy, "UpdateReplacePolicy": "Retain",
                 } },
             })
         };
 
         let schema = schema::lookup(&intent.type_name).unwrap_or_default();
-        let values = intent.target().split('|');
+        let values = schema.split_identifier(intent.target());
         let mut identifier = Map::new();
         for (name, value) in schema.primary_identifier.iter().zip(values) {
             // An optional part is empty, which no value of the request may be.

@@ -34,6 +34,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::Never,
         ..ORDINARY
     },
+    // Source: aws-cdk issue 28552.
+    TypeFacts { name: "AWS::ApiGatewayV2::Api", no_tags_with: &["Body", "BodyS3Location"], ..ORDINARY },
     TypeFacts { name: "AWS::ApiGatewayV2::Integration", only_stores_names: true, ..ORDINARY },
     TypeFacts { name: "AWS::ApiGatewayV2::Route", only_stores_names: true, ..ORDINARY },
     TypeFacts { name: "AWS::ApiGatewayV2::Stage", drop_refused_echoes: Some(echoes::of_stage), ..ORDINARY },

@@ -21,6 +21,7 @@ mod console;
 mod containers;
 mod data;
 mod databases;
+mod delete_options;
 mod developer_tools;
 mod ec2;
 mod echoes;
@@ -57,6 +58,7 @@ pub(crate) use containers::{ECS_SERVICE, TASK_DEFINITION};
 pub use data::holds_data;
 pub(crate) use data::{has_data_volume, holds_data_of_app, is_stateless};
 pub(crate) use databases::{decides_stream, is_table_stream};
+pub(crate) use delete_options::{DeleteUse, delete_use};
 pub(crate) use exclusive::{is_exclusive, owner_through};
 pub(crate) use grants::{granting_properties, open_settings};
 pub(crate) use handlers::returns_credential;
@@ -250,6 +252,10 @@ pub struct TypeFacts {
     pub delete_options: Option<DeleteOptions>,
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
+    /// The properties beside which a handler refuses tags.
+    pub no_tags_with: &'static [&'static str],
+    /// Corrects the names in the properties that CloudFormation accepts although the schema does not.
+    pub correct_names: Option<fn(&mut Value)>,
     /// A refusal of a delete about which nothing has to be done.
     pub stays_by_design: Option<ToleratedRefusal>,
 
@@ -388,6 +394,8 @@ const ORDINARY: TypeFacts = TypeFacts {
     deleted_identifiers: None,
     delete_options: None,
     before_delete: None,
+    no_tags_with: &[],
+    correct_names: None,
     stays_by_design: None,
     extended_by_aws: &[],
     filled_by_aws: &[],

@@ -35,6 +35,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::LowerCase("DBClusterIdentifier", 63),
         // Neptune has the API of RDS.
         service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        delete_options: Some(options_of_database),
         ..ORDINARY
     },
     TypeFacts {
@@ -59,7 +60,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         typical_seconds: 300,
         leaves_snapshot: Some(|_| true),
         service_delete: Some(ServiceDelete::Action(&CLUSTER)),
-        delete_options: Some(keep_backups),
+        delete_options: Some(options_of_database),
         before_delete: Some(leave_global_database),
         only_grows: ONLY_GROWS,
         changed_by_aws: &["EngineVersion"],
@@ -80,7 +81,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
         no_snapshot_with: &["DBClusterIdentifier", "SourceDBClusterIdentifier", "SourceDBInstanceIdentifier"],
         service_delete: Some(ServiceDelete::Action(&INSTANCE)),
-        delete_options: Some(keep_backups),
+        delete_options: Some(options_of_instance),
         only_grows: ONLY_GROWS,
         changed_by_aws: &["AllocatedStorage", "EngineVersion"],
         ..ORDINARY
@@ -163,15 +164,22 @@ const INSTANCE: DeleteAction = DeleteAction {
     ..CLUSTER
 };
 
-/// Keeps the backups of a database, which Cloud Control would delete.
-fn keep_backups(properties: &Value, takes_snapshot: bool) -> Option<Value> {
-    (properties["DeleteAutomatedBackups"] == false).then(|| {
-        let mut options = json!({ "DeleteAutomatedBackups": false });
-        if !takes_snapshot {
-            options["SkipFinalSnapshot"] = json!(true);
-        }
-        options
-    })
+/// Cloud Control would delete the backups of a database, and would take a last snapshot whatever its deletion policy says
+/// (`decideSnapshotIdentifier` in `DeleteHandler.java` of aws-cloudformation-resource-providers-rds).
+fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    let mut options = serde_json::Map::new();
+    if properties["DeleteAutomatedBackups"] == false {
+        options.insert("DeleteAutomatedBackups".to_owned(), json!(false));
+    }
+    if !takes_snapshot {
+        options.insert("SkipFinalSnapshot".to_owned(), json!(true));
+    }
+    (!options.is_empty()).then(|| options.into())
+}
+
+/// A member of a cluster has neither backups nor snapshots of its own.
+fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    options_of_database(properties, takes_snapshot).filter(|_| properties["DBClusterIdentifier"].is_null())
 }
 
 /// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control

@@ -1,5 +1,7 @@
 //! What is special about the types of the services for keys, secrets, directories and protection.
 
+use serde_json::Value;
+
 use super::{Naming, ORDINARY, ToolId, TypeFacts};
 use crate::arn::Arn;
 
@@ -45,8 +47,34 @@ pub(super) const TYPES: &[TypeFacts] = &[
         generator: Some("GenerateSecretString"),
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::WAFv2::WebACL", tool_id: Some(ToolId::Whole(web_acl_identifier)), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::WAFv2::LoggingConfiguration",
+        correct_names: Some(capitalize_field_names),
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::WAFv2::RuleGroup", correct_names: Some(capitalize_field_names), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::WAFv2::WebACL",
+        correct_names: Some(capitalize_field_names),
+        tool_id: Some(ToolId::Whole(web_acl_identifier)),
+        ..ORDINARY
+    },
 ];
+
+/// The types of CDK write `name` in these two places. CloudFormation warns, and deploys it (aws-cdk issues 27993 and 28074).
+fn capitalize_field_names(value: &mut Value) {
+    value.as_array_mut().into_iter().flatten().for_each(capitalize_field_names);
+
+    for (key, member) in value.as_object_mut().into_iter().flatten() {
+        if ["SingleHeader", "SingleQueryArgument"].contains(&key.as_str())
+            && let Some(field) = member.as_object_mut()
+            && let Some(name) = field.shift_remove("name")
+        {
+            field.entry("Name").or_insert(name);
+        }
+        capitalize_field_names(member);
+    }
+}
 
 fn web_acl_identifier(arn: &str) -> Option<String> {
     // An example is `arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/name/id`.

@@ -5,6 +5,7 @@ use serde_json::{Map, Number, Value};
 use super::TypeSchema;
 use super::shape::{Shape, members};
 use crate::json::boolean;
+use crate::resource_types::facts;
 
 /// Converts every scalar to the type that the schema has at its place. CloudFormation accepts `"60"` for an
 /// integer, `"true"` for a boolean and `60` for a string, whereas Cloud Control refuses them.
@@ -15,6 +16,10 @@ use crate::json::boolean;
 /// dynamic reference that has not been resolved, scalars in the place of a list or an object, JSON in a
 /// string, places where the schema allows several types, and properties that the schema does not know.
 pub fn coerce(schema: &TypeSchema, properties: &mut Value) {
+    if let Some(correct) = facts(&schema.type_name).correct_names {
+        correct(properties);
+    }
+
     if let Value::Object(properties) = properties
         && !schema.shapes.is_empty()
     {

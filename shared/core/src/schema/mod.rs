@@ -174,6 +174,20 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
 }
 
 impl TypeSchema {
+    /// Returns how a resource with these properties takes tags, if it does.
+    pub(crate) fn tagging_with(&self, properties: &Value) -> Option<&Tagging> {
+        let excluding = crate::resource_types::facts(&self.type_name).no_tags_with;
+        self.tagging.as_ref().filter(|_| excluding.iter().all(|name| properties.get(name).is_none()))
+    }
+
+    /// Splits an identifier into its parts. The last one may have the separator, as the name of an alarm may.
+    pub(crate) fn split_identifier<'i>(
+        &self,
+        identifier: &'i str,
+    ) -> impl Iterator<Item = &'i str> + use<'i> {
+        identifier.splitn(self.primary_identifier.len(), '|')
+    }
+
     fn apply_facts(&mut self) {
         name::apply_naming_facts(self);
         let facts = facts(&self.type_name);

@@ -94,7 +94,7 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
         model.insert(property.to_owned(), reference.into());
     }
     // The model of a plan does not have all values yet.
-    let is_whole = || schema.primary_identifier.len() == reference.split('|').count();
+    let is_whole = || schema.primary_identifier.len() == schema.split_identifier(reference).count();
     identifier(schema, &model).or_else(|| is_whole().then(|| reference.to_owned()))
 }
 

@@ -5,7 +5,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    ALREADY_EXISTS, Calls, ExistenceCheck, ServiceType, Step, Stop, items, made_by_others, refused, text,
+    ALREADY_EXISTS, Calls, ExistenceCheck, Refusal, ServiceType, Step, Stop, items, made_by_others, refused,
+    text,
 };
 use crate::resource_types::Service::S3;
 
@@ -31,7 +32,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
         let Some(name) = bucket["BucketName"].as_str() else { return Ok(None) };
         match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
             Err(refusal) if refusal.code == "NoSuchBucket" => Ok(None),
-            Err(refusal) if !EXISTS.contains(&refusal.code.as_str()) => Err(Stop::Refused(refusal)),
+            Err(refusal) if !EXISTS.contains(&refusal.code.as_str()) => Err(unreadable(name, refusal)),
             _ => Ok(Some(name.to_owned())),
         }
     },
@@ -39,6 +40,21 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
 
 /// What S3 says of a bucket without tags, and of one in another region.
 const EXISTS: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
+
+/// S3 says which policy has refused a request only within an account or an organization (Amazon S3 User Guide, "Troubleshoot access
+/// denied (403 Forbidden) errors"). A bucket of the own account needs no policy of its own that allows it.
+fn unreadable(name: &str, refusal: Refusal) -> Stop {
+    let blames_own_policy =
+        refusal.message.contains("not authorized") && !refusal.message.contains("no resource-based policy");
+    if refusal.code != "AccessDenied" || blames_own_policy {
+        return Stop::Refused(refusal);
+    }
+
+    let message = format!(
+        "the bucket `{name}` cannot be read, so another account seems to have that name; choose another one"
+    );
+    refused("BucketAlreadyExists", &message)
+}
 
 fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     let name = text(bucket, "BucketName");
@@ -59,7 +75,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
         // The earlier try found no bucket, so it is the one that made this, and did not come to the tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => {}
         Err(refusal) if refusal.code == "NoSuchTagSet" => return Err(made_by_others()),
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+        Err(refusal) => return Err(unreadable(name, refusal)),
         Ok(there) => calls.must_be_ours(&there["TagSet"])?,
     }
     calls.made = Some(name.to_owned());

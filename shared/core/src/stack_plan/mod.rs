@@ -9,6 +9,7 @@ mod calls;
 pub(crate) mod companions;
 mod coordination;
 mod default_rules;
+pub(crate) mod delete_route;
 mod deletes;
 pub mod diagnostics;
 mod diff;

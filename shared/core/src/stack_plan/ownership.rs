@@ -61,7 +61,7 @@ pub fn is_generated(schema: &TypeSchema, identifier: &PhysicalId, properties: &V
             && !part.contains([':', '/'])
             && !echoes(&part.to_lowercase(), properties)
     };
-    let mut parts = schema.primary_identifier.iter().zip(identifier.split('|'));
+    let mut parts = schema.primary_identifier.iter().zip(schema.split_identifier(identifier));
     parts.any(|(path, part)| schema.is_read_only(path) && is_random(part))
 }
 
@@ -86,9 +86,9 @@ pub(crate) fn has_generated_id(state: &ResourceState) -> bool {
         || schema::lookup(state.type_name()).as_deref().is_some_and(is_random)
 }
 
-/// Whether a create gives resources of a type their [marks](stack_plan::mark).
-pub(crate) fn can_be_marked(schema: &TypeSchema) -> bool {
-    schema.tagging.as_ref().is_some_and(|tagging| {
+/// Whether a create gives a resource its [marks](stack_plan::mark).
+pub(crate) fn can_be_marked(schema: &TypeSchema, properties: &Value) -> bool {
+    schema.tagging_with(properties).is_some_and(|tagging| {
         tagging.on_create && tagging.accepts_marks && tagging.property.segments().len() == 1
     })
 }

@@ -36,7 +36,7 @@ pub fn mark(
     marks.insert("cdkd:stack".into(), json!(stack));
     marks.insert("cdkd:logical-id".into(), json!(address.joined_by("/")));
     marks.insert(MARK.into(), json!(token));
-    if can_be_marked(schema) {
+    if can_be_marked(schema, &properties) {
         merge(schema, &mut properties, &marks, true);
     }
     properties
@@ -159,7 +159,7 @@ pub fn keep_tags_of_others(
 /// Adds the tags that the properties do not have yet. With `all`, either all of them are added or none,
 /// because a resource may have only so many.
 fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, all: bool) {
-    let Some(tagging) = &schema.tagging else { return };
+    let Some(tagging) = schema.tagging_with(properties) else { return };
     let [property] = tagging.property.segments() else { return };
     let Some(properties) = properties.as_object_mut() else { return };
     let is_map = tagging.shape == TagShape::Map;

@@ -392,7 +392,8 @@ impl Carry {
     /// Takes the outcome of a request that has ended.
     fn finished(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
-            let is_undone = self.intent.provider.is_some_and(|provider| provider.has_undone(code));
+            let is_undone =
+                self.intent.provider.is_some_and(|provider| provider.has_undone(self.intent.operation, code));
             return self.fail(progress.identifier.as_ref(), code, message, !is_undone);
         }
 

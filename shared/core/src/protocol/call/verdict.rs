@@ -48,12 +48,8 @@ pub(crate) fn attributes_of_identifier(
 
 /// Returns what the identifier of a resource says about it.
 pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) -> Value {
-    let parts: Vec<&str> = match schema.primary_identifier.len() {
-        1 => vec![identifier],
-        _ => identifier.split('|').collect(),
-    };
     let names = schema.primary_identifier.iter().map(|path| path.top().to_owned());
-    Value::Object(names.zip(parts.into_iter().map(Value::from)).collect())
+    Value::Object(names.zip(schema.split_identifier(identifier).map(Value::from)).collect())
 }
 
 /// Returns a warning if AWS cannot delete a resource now, and nothing has to be done about it. The resource then counts as deleted.

@@ -1,0 +1,91 @@
+//! Decides which deletes CloudFormation makes in a [temporary stack](crate::provider::temporary_stack), in the place of Cloud Control.
+
+use serde_json::{Map, Value};
+
+use super::update_route::fits_template;
+use crate::resource_types::{DeleteUse, delete_use, facts};
+use crate::schema::{self, PropertyPath};
+use crate::state::ResourceState;
+use crate::value::Node;
+
+/// A delete whose handler needs the template.
+pub(crate) struct DeleteWithTemplate {
+    /// The properties that make it one.
+    pub options: Vec<String>,
+    pub properties: Value,
+}
+
+impl DeleteWithTemplate {
+    pub fn find(state: &ResourceState) -> Option<Self> {
+        // The service of such a type gets the options that differ from its defaults.
+        let schema = schema::lookup(state.type_name())
+            .filter(|schema| facts(&schema.type_name).delete_options.is_none())?;
+
+        let is_option = |name: &&str| match (state.properties().get(name), delete_use(name)) {
+            (None, _) | (_, DeleteUse::Unused) | (Some(Value::Bool(false)), DeleteUse::Forcing) => false,
+            (Some(_), DeleteUse::Forcing | DeleteUse::Needed) => true,
+        };
+        let options: Vec<String> =
+            schema.write_only.iter().map(PropertyPath::top).filter(is_option).map(str::to_owned).collect();
+        if options.is_empty() {
+            return None;
+        }
+
+        // An import resolves references, and a secret may be gone by now.
+        let Node::Map(all) = state.lifted() else { return None };
+        let mut properties = Map::new();
+        for (name, value) in all {
+            let is_needed = schema.required.contains(&name) || options.contains(&name);
+            if is_needed || fits_template(&value) && value.secrets().is_empty() {
+                properties.insert(name, value.into_preview());
+            }
+        }
+        Some(Self { options, properties: properties.into() })
+    }
+
+    /// Whether nothing can be lost if Cloud Control deletes the resource after all.
+    pub fn has_fallback(&self) -> bool {
+        self.options.iter().all(|name| delete_use(name) == DeleteUse::Forcing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn find(type_name: &str, properties: Value) -> Option<DeleteWithTemplate> {
+        let mut state = ResourceState::new(format!("AWS::{type_name}"), "id");
+        state.set_properties(properties);
+        DeleteWithTemplate::find(&state)
+    }
+
+    #[test]
+    fn only_an_option_of_the_delete_needs_a_stack() {
+        for (type_name, properties, has_fallback) in [
+            ("Lambda::Function", json!({ "Code": { "ZipFile": "pass" } }), None),
+            ("Athena::WorkGroup", json!({ "RecursiveDeleteOption": false }), None),
+            ("Athena::WorkGroup", json!({ "RecursiveDeleteOption": true }), Some(true)),
+            ("AppConfig::Environment", json!({ "DeletionProtectionCheck": "APPLY" }), Some(false)),
+            ("EKS::Addon", json!({ "PreserveOnDelete": true }), Some(false)),
+            ("ElastiCache::ServerlessCache", json!({ "FinalSnapshotName": "last" }), Some(false)),
+            ("MemoryDB::Cluster", json!({ "FinalSnapshotName": "last" }), Some(false)),
+        ] {
+            assert_eq!(
+                find(type_name, properties).map(|delete| delete.has_fallback()),
+                has_fallback,
+                "{type_name}"
+            );
+        }
+        assert_eq!(delete_use("OfALaterSchema"), DeleteUse::Needed);
+    }
+
+    #[test]
+    fn the_template_refers_to_no_secret_that_it_can_do_without() {
+        let properties =
+            json!({ "FinalSnapshotName": "last", "AdminUserPassword": "{{resolve:secretsmanager:gone}}" });
+        let delete = find("RedshiftServerless::Namespace", properties).unwrap();
+        assert_eq!(delete.properties, json!({ "FinalSnapshotName": "last" }));
+    }
+}
