@@ -139,7 +139,7 @@ impl<'d> Documents<'d> {
     async fn read_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
         let (bodies, mut mentions) = self.read_unit(unit, region).await?;
         if let Owner::Stack(key) = &unit.owner
-            && !mentions.generated.is_empty()
+            && !(mentions.generated.is_empty() && mentions.secrets.is_empty())
         {
             mentions.secrets.extend(move_credentials(self.invocation, self.run, key, &bodies).await?);
         }

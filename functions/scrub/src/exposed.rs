@@ -6,15 +6,18 @@ use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::address::ResourceAddress;
+use cdkd_core::drift::secrets::secrets_of;
 use cdkd_core::lifecycle::{uses_of_exposed, with_concealed_attributes};
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::run::Run;
+use cdkd_core::schema::is_custom;
 use cdkd_core::scrub::inventory::Kind;
+use cdkd_core::scrub::record::has_custom_resources;
 use cdkd_core::scrub::template::references;
 use cdkd_core::secrets::attribute_store::{self, KeptResponse};
 use cdkd_core::secrets::redactor::SecretFlow;
-use cdkd_core::state::Record;
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::value::Secret;
 
 use crate::documents::Body;
@@ -26,32 +29,66 @@ pub(crate) async fn move_credentials(
     key: &RecordKey,
     bodies: &[Body],
 ) -> Result<Vec<Secret>> {
-    // Another tool would send a reference in an attribute as a text.
-    let has_to_change = |(object, body): &Body| match Kind::classify(&object.key, &invocation.settings.prefix)
-    {
-        Some(Kind::Record(key)) if object.current => Record::parse(body, &key)
-            .is_ok_and(|record| record.deploy().is_some() && !exposing(&record).is_empty()),
-        _ => false,
-    };
-    if run.dry_run || !bodies.iter().any(has_to_change) {
+    if run.dry_run {
         return Ok(Vec::new());
     }
 
-    Box::pin(Session::alone_when_free(invocation, run, key, async |session| move_locked(session).await)).await
+    let reader = SecretReader::new(invocation, run, &key.region, &Record::new(key));
+    let mut has_to_change = false;
+    for (object, body) in bodies.iter().filter(|(object, body)| object.current && has_custom_resources(body))
+    {
+        // Another tool would send a reference in an attribute as a text.
+        if let Some(Kind::Record(key)) = Kind::classify(&object.key, &invocation.settings.prefix)
+            && let Ok(record) = Record::parse(body, &key)
+            && record.deploy().is_some()
+        {
+            has_to_change |= !exposing(&record, &reader).await?.is_empty();
+        }
+    }
+    if !has_to_change {
+        return Ok(Vec::new());
+    }
+
+    Box::pin(Session::alone_when_free(invocation, run, key, async |session| {
+        move_locked(session, &reader).await
+    }))
+    .await
 }
 
-fn exposing(record: &Record) -> Vec<ResourceAddress> {
-    let states = record.resource_states().filter(|(_, state)| !state.exposed_credentials().is_empty());
-    states.map(|(address, _)| address.clone()).collect()
+/// A handler may repeat any credential of its stack.
+fn flow(record: &Record, state: &ResourceState) -> SecretFlow {
+    let mut flow = SecretFlow { reads_secrets: true, ..SecretFlow::default() };
+    record.resource_states().for_each(|(_, other)| flow.visible.add(other.id()));
+    flow.visible.add(&state.properties().to_string());
+    flow
 }
 
-async fn move_locked(session: &Session) -> Result<Vec<Secret>> {
-    let Session { invocation, run, key, .. } = session;
+/// Returns the custom resources that have a credential of their own, or repeat one.
+async fn exposing(record: &Record, reader: &SecretReader) -> Result<Vec<ResourceAddress>> {
+    let mut found = Vec::new();
+    for (address, state) in record
+        .resource_states()
+        .filter(|(_, state)| is_custom(state.type_name()) && !state.attributes().is_empty())
+    {
+        for secret in secrets_of(record).iter().filter(|secret| secret.minted.is_none()) {
+            reader.try_read([secret]).await?;
+        }
+
+        let attributes = state.attributes().into();
+        let repeats = reader.redactor_for(&flow(record, state)).value(&attributes, None) != attributes;
+        if repeats || !state.exposed_credentials().is_empty() {
+            found.push(address.clone());
+        }
+    }
+    Ok(found)
+}
+
+async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Secret>> {
+    let Session { run, key, .. } = session;
     let mut records = session.record().await?;
-    let reader = SecretReader::new(invocation, run, &key.region, &records.record);
 
     let mut moved = Vec::new();
-    for address in exposing(&records.record) {
+    for address in exposing(&records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
         let new_store =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
@@ -63,7 +100,7 @@ async fn move_locked(session: &Session) -> Result<Vec<Secret>> {
         };
 
         let concealed =
-            reader.conceal_data(state.attributes().into(), &SecretFlow::default(), &response).await?;
+            reader.conceal_data(state.attributes().into(), &flow(&records.record, &state), &response).await?;
         moved.extend(references(concealed.to_string().as_bytes()));
 
         let attributes = concealed.as_object().cloned().unwrap_or_default();

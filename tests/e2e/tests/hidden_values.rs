@@ -224,3 +224,16 @@ fn a_scrub_finds_a_typed_url_and_names_its_upload() {
     let report = run(world.aws.api(), &["scrub", name]).shows(&upload);
     assert!(report.contains("searched only for the secrets"), "{report}");
 }
+
+#[test]
+fn an_attribute_that_names_a_resource_is_no_credential() {
+    let world = world();
+    let name = "NamedByToken";
+    let mut resources = lookup();
+    resources["Jobs"] = json!({ "Type": "AWS::SQS::Queue", "Properties": { "QueueName": attribute("Lookup", "AdminPassword") } });
+    world.deploy(Stack::with(name, &resources));
+    assert!(world.queue_lives(&world.physical_id(name, "Jobs")));
+
+    assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": [name] })).word(), "clean");
+    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+}

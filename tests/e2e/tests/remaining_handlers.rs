@@ -112,3 +112,25 @@ fn what_an_adoption_has_hidden_works_in_a_key_in_a_rule_and_in_the_file_of_outpu
     assert!(trust.contains("Edited") && trust.contains("7Fq2Lm9Xw4"), "{trust}");
     give_back(&world, name);
 }
+
+#[test]
+fn a_change_passes_through_a_chain_of_remaining_resources() {
+    let world = world();
+    let name = "RemainsChained";
+    let mut resources = lookup();
+    resources["Next"] = resources["Lookup"].clone();
+    resources["Next"]["Properties"]["Input"] = attribute("Lookup", "Host");
+    resources["Used"] = setting(&attribute("Next", "Host"));
+    create(&world, name, &json!({ "Resources": resources }));
+    take_over(&world, name);
+    let first = value(&world, name, "Used");
+
+    resources["Lookup"]["Properties"]["Round"] = json!("2");
+    world.deploy(Stack::with(name, &resources));
+    let second = value(&world, name, "Used");
+    assert_ne!(second, first);
+
+    give_back(&world, name);
+    take_over(&world, name);
+    assert_eq!(value(&world, name, "Used"), second);
+}

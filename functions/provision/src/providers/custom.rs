@@ -5,13 +5,17 @@ use std::collections::BTreeMap;
 use std::future::ready;
 
 use cdkd_aws::providers::custom;
+use cdkd_core::Kind;
 use cdkd_core::Result;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
+use cdkd_core::scrub::record::producers;
 use cdkd_core::secrets::attribute_store::KeptResponse;
 use cdkd_core::services::Operation;
+use cdkd_core::state::Record;
+use cdkd_core::value::Node;
 use serde_json::Value;
 
 use crate::context::Context;
@@ -37,7 +41,7 @@ impl<'s> CustomProvider<'s> {
     ) -> Result<ProviderResult<Progress>> {
         let secrets = &self.context.secrets;
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
-            self.read_secrets_of_functions().await?;
+            self.read_secrets_of_functions(call).await?;
         }
 
         let mut progress = match secrets.gated(response, |progress| secrets.status(progress)) {
@@ -69,16 +73,29 @@ impl<'s> CustomProvider<'s> {
         Ok(Ok(progress))
     }
 
-    /// Reads the secrets in the environments of the stack's functions, which a handler may repeat.
-    async fn read_secrets_of_functions(&self) -> Result<()> {
-        let mut functions = Vec::new();
-        for (_, state) in self.context.record.borrow().resource_states() {
-            if state.properties().get("Environment").is_some() {
-                functions.push(state.lifted());
+    /// Reads the secrets in the environments of functions, which a handler may repeat: those of the stack, and those of its producers if
+    /// the handler is not its own.
+    async fn read_secrets_of_functions(&self, call: Option<Sent<'_>>) -> Result<()> {
+        let token = call.and_then(|call| call.intent.new_state()?.properties()["ServiceToken"].as_str());
+        let (mut functions, producers) = {
+            let record = self.context.record.borrow();
+            let is_own = token.is_none() || record.resource_states().any(|(_, state)| state.arn() == token);
+            let fields =
+                (!is_own).then(|| record.content().as_object().cloned()).flatten().unwrap_or_default();
+            (with_environment(&record), producers(&fields, self.context.region()))
+        };
+
+        for key in producers.iter().filter(|key| key.region == *self.context.region()) {
+            let found = self.context.session.invocation.state.records().read(key).await;
+            match found {
+                Err(error) if error.kind() == Kind::Retryable => return Err(error),
+                // The record of another tool may not be readable.
+                found => functions
+                    .extend(found.ok().flatten().iter().flat_map(|found| with_environment(&found.record))),
             }
         }
 
-        for secret in functions.iter().flat_map(cdkd_core::value::Node::secrets) {
+        for secret in functions.iter().flat_map(Node::secrets) {
             self.context.secrets.reader.try_read([secret]).await?;
         }
         Ok(())
@@ -148,4 +165,10 @@ impl Provider for CustomProvider<'_> {
             }
         })
     }
+}
+
+fn with_environment(record: &Record) -> Vec<Node> {
+    let functions =
+        record.resource_states().filter(|(_, state)| state.properties().get("Environment").is_some());
+    functions.map(|(_, state)| state.lifted()).collect()
 }

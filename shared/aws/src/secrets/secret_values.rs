@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use cdkd_core::name::Region;
 use cdkd_core::scrub::clean::SecretVersions;
-use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
+use cdkd_core::secrets::redactor::{KnownSecret, Redactor, credentials_beside};
 use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::secrets::{attribute_store, dynamic_reference};
 use cdkd_core::template::{Lookup, LookupResult};
@@ -102,6 +102,7 @@ impl SecretValues {
         });
         let read = try_concurrently(AT_ONCE, reads).await?;
         let mut plaintexts: Vec<(Secret, Zeroizing<String>, Option<bool>)> = Vec::new();
+        let mut beside = Vec::new();
         let mut lost = BTreeSet::new();
         let mut versions = BTreeSet::new();
         for (secret, cell, key) in read.into_iter().flatten() {
@@ -113,6 +114,11 @@ impl SecretValues {
             }
             let before = plaintexts.len();
             for value in &history.values {
+                beside.extend(
+                    credentials_beside(secret, value.plain.reveal())
+                        .into_iter()
+                        .map(|(other, plain)| (other, plain, Some(value.newest))),
+                );
                 let plain = match &key {
                     None => value.plain.reveal().to_owned(),
                     // An old version may lack the key.
@@ -124,6 +130,14 @@ impl SecretValues {
             }
             if plaintexts.len() == before {
                 lost.insert(secret.clone());
+            }
+        }
+
+        // The newest value comes first, so that one which has not been rotated is called so.
+        beside.sort_by_key(|(.., newest)| *newest != Some(true));
+        for other in beside {
+            if plaintexts.iter().all(|(_, plain, _)| *plain != other.1) {
+                plaintexts.push(other);
             }
         }
         plaintexts.extend(generated.iter().map(|(secret, plain)| (secret.clone(), plain.clone(), None)));

@@ -39,16 +39,20 @@ impl GivenParameters<'_> {
         checked.unwrap_or(Ok(()))
     }
 
-    /// Checks them against the templates that cdkd has deployed. No names stand for all stacks.
+    /// Checks them against the templates that cdkd has deployed. No names, and a pattern, stand for all stacks.
     pub async fn check_deployed(&self, client: &Client, names: &[String]) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
 
-        for stack in client.stacks().await? {
+        let stacks = client.stacks().await?;
+        let is_exact = |given: &str| stacks.iter().any(|stack| stack.key.stack.as_str() == given);
+        for stack in &stacks {
             let name = stack.key.stack.as_str();
-            if names.is_empty() || names.iter().any(|named| named == name) {
-                self.check(name, &parse(client.deployed_template(&stack.key).await?), |given| given == name)?;
+            if names.is_empty() || names.iter().any(|named| named == name || !is_exact(named)) {
+                self.check(name, &parse(client.deployed_template(&stack.key).await?), |given| {
+                    given == name || !is_exact(given)
+                })?;
             }
         }
         Ok(())
@@ -64,7 +68,9 @@ impl GivenParameters<'_> {
             let name = key.stack.as_str();
             // The run says what is wrong with a stack.
             if let Ok(Some(template)) = client.template_in_cloudformation(&key).await {
-                self.check(name, &template, |given| given == name)?;
+                self.check(name, &template, |given| {
+                    given == name || !named.stacks.iter().any(|other| other == given)
+                })?;
             }
         }
         Ok(())

@@ -202,7 +202,11 @@ pub fn note_name_sources(
         }
     }
 
-    for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &exists) {
+    // A remaining resource can get a hidden value only from another remaining one.
+    let drawn = drawn_names::find(&templates, &foreign_reads, &exists)
+        .into_iter()
+        .map(|DrawnName { source, .. }| source);
+    for source in drawn.chain(drawn_names::inputs_of_handlers(&templates)) {
         let (root, path) = StackPath::split_stack_name(&source.stack);
         if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
             stack.name_sources.insert(path.join(&source.logical_id));

@@ -270,7 +270,7 @@ impl Engine<'_> {
             self.log.warn(address, format!("CloudFormation cannot tell `{name}` of `{address}` as a text or a list; what uses it keeps its value"));
         }
         told.extend(state.attributes());
-        state.set_own_attributes(told);
+        state.set_response_data(told);
 
         if state.type_name() == CFN_JSON {
             let parsed = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());

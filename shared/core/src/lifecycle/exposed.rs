@@ -5,13 +5,14 @@ use serde_json::{Map, Value};
 
 use super::engine::{Engine, all_recorded, put};
 use super::masked::keep_snapshots_current;
+use super::used_attributes::names_in;
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::json::{edit_strings, strings};
-use crate::provider::custom_attributes::replace_credential;
+use crate::provider::custom_attributes::{edit_texts, replace_credential};
 use crate::schema;
 use crate::secrets::attribute_store::{is_kept_on_suspicion, pieces};
-use crate::secrets::used_attribute::UsedAttribute;
+use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::state::{Change, Record, ResourceState};
 use crate::value::Node;
 
@@ -77,7 +78,7 @@ impl Engine<'_> {
     }
 }
 
-/// Says where templates split the credentials that a resource has in plain text. The parts on record show that.
+/// Says how templates use the credentials that a resource has in plain text, as far as the record shows that.
 pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttribute> {
     let found = record.resource_states().find(|(_, other)| other.is_same_resource(state));
     let Some((address, _)) = found else { return Vec::new() };
@@ -86,13 +87,18 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
     let values: Value =
         users.map(|(_, user)| user.properties().clone()).chain([record.outputs().into()]).collect();
 
+    let names: Value =
+        record.resource_states().map(|(_, user)| names_in(user.type_name(), user.properties())).collect();
+
     let describe = |(name, plain): (String, String)| {
         let stands_alone = |part: &str| {
             part.len() > 3 && strings(&values).any(|text| text.contains(part) && !text.contains(&plain))
         };
         let signs = plain.chars().filter(|sign| !sign.is_alphanumeric());
         let is_split = plain.split(|sign: char| !sign.is_alphanumeric()).any(stands_alone);
+        let is_in_name = strings(&names).any(|text| text.contains(&plain));
         UsedAttribute {
+            visibility: if is_in_name { Visibility::Plain } else { Visibility::Secret },
             delimiters: signs.filter(|_| is_split).map(String::from).collect(),
             ..state.used_attribute(address.logical_id(), &name)
         }
@@ -107,12 +113,15 @@ pub fn with_concealed_attributes(
     concealed: Map<String, Value>,
 ) -> Vec<Change> {
     let Some(mut state) = before.resource(address) else { return Vec::new() };
-    let exposed = state.exposed_credentials();
-    state.set_own_attributes(concealed);
+    let mut earlier = Vec::new();
+    edit_texts("", &mut state.attributes().into(), &mut |name, text| {
+        earlier.push((name.to_owned(), text.clone()));
+    });
+    state.set_response_data(concealed);
 
     let attributes = Value::from(state.attributes());
     let mut conceal = |text: &mut String| {
-        for (name, plain) in &exposed {
+        for (name, plain) in &earlier {
             if let Some(Value::String(reference)) = schema::attribute("", &attributes, name) {
                 *text = replace_credential(text, plain, reference);
             }

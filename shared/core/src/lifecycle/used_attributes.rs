@@ -4,11 +4,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::apply::Deploy;
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::schema;
-use crate::secrets::used_attribute::UsedAttribute;
+use crate::preview::unknowns;
+use crate::schema::{self, PropertyPath};
+use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::stack_plan::{Operation, Step};
 use crate::state::ResourceState;
 use crate::template::attribute_uses::AttributeUses;
@@ -30,13 +33,16 @@ impl Resources for Listener<'_> {
         if address == self.address {
             self.names.borrow_mut().insert(name.to_owned());
         }
-        Ok(self.reference(address))
+        Ok(Node::Unknown(Reason::Pending { address: address.clone(), attribute: Some(name.to_owned()) }))
     }
 }
 
 impl Deploy<'_> {
     pub(super) fn used_attributes(&self, step: &Step) -> Vec<UsedAttribute> {
-        let is_called = matches!(step.operation, Operation::Create | Operation::Update | Operation::Replace);
+        let is_called = matches!(
+            step.operation,
+            Operation::Check | Operation::Create | Operation::Update | Operation::Replace
+        );
         if !is_called || !schema::is_custom(&step.type_name) {
             return Vec::new();
         }
@@ -45,20 +51,48 @@ impl Deploy<'_> {
         let address = &step.address;
         let listener = Listener { address, names: RefCell::default() };
         let sources = || ValueSources { resources: &listener, imports: &self.plan.imports };
+        let mut in_names = Vec::new();
         for (user, _) in self.needs.iter().filter(|(_, needs)| needs.contains(address)) {
-            let _properties = self.tree.properties(user, sources());
+            if let (Ok(properties), Ok(step)) = (self.tree.properties(user, sources()), self.plan.step(user))
+            {
+                in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
+            }
         }
         let _outputs = self.tree.outputs(&address.parts().0, sources());
 
         let mut state =
             self.engine.resource(address).unwrap_or_else(|| ResourceState::new(&step.type_name, ""));
         state.set_properties(step.desired.clone());
-        let describe = |name: String| UsedAttribute {
-            delimiters: AttributeUses::find(self.tree, address, &name).delimiters,
-            ..state.used_attribute(address.logical_id(), &name)
+        let describe = |name: String| {
+            let found = AttributeUses::find(self.tree, address, &name);
+            let mut used = UsedAttribute {
+                delimiters: found.delimiters,
+                ..state.used_attribute(address.logical_id(), &name)
+            };
+
+            // AWS shows a name to everybody. A part of the attribute says nothing about its other parts.
+            let is_in_name =
+                in_names.contains(&Reason::Pending { address: address.clone(), attribute: Some(name) });
+            if found.names_secret || is_in_name && used.delimiters.is_empty() {
+                used.visibility = Visibility::Plain;
+            }
+            used
         };
         listener.names.take().into_iter().map(describe).collect()
     }
+}
+
+/// Returns the values of the properties that name a resource.
+pub(super) fn names_in(type_name: &str, properties: &Value) -> Value {
+    let schema = schema::lookup(type_name).unwrap_or_default();
+    let own_name = schema.name.iter().map(|naming| naming.property.as_str());
+    schema
+        .primary_identifier
+        .iter()
+        .map(PropertyPath::top)
+        .chain(own_name)
+        .map(|name| properties[name].clone())
+        .collect()
 }
 
 /// Returns the attributes that an undo has to get again. It has no template.

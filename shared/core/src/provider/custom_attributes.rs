@@ -85,7 +85,9 @@ impl Response<'_> {
 
         let mut concealed = data.clone();
         self.state.edit_credentials(&mut concealed, |name, text| {
-            *text = store.conceal_credential(text, &self.delimiters(name));
+            if !self.is_in_name(name) {
+                *text = store.conceal_credential(text, &self.delimiters(name));
+            }
         });
         let mut concealed = store.conceal_secrets(&concealed, redactor);
 
@@ -94,11 +96,15 @@ impl Response<'_> {
         edit_texts("", &mut concealed, &mut |name, text| {
             let was_hidden = schema::attribute("", earlier, name)
                 .is_some_and(|value| value.is_string() && is_hidden(value));
-            if was_hidden && named_in(text).is_none() {
+            if was_hidden && !self.is_in_name(name) && named_in(text).is_none() {
                 *text = store.conceal_credential(text, &self.delimiters(name));
             }
         });
         concealed
+    }
+
+    fn is_in_name(&self, attribute: &str) -> bool {
+        self.used.iter().any(|used| used.name == attribute && used.visibility == Visibility::Plain)
     }
 
     fn delimiters(&self, attribute: &str) -> BTreeSet<String> {
@@ -123,7 +129,11 @@ impl ResourceState {
             let is_plain = named_in(text).is_none() && !text.contains(MASK) && !is_no_credential(text);
             let is_visible =
                 || self.id().as_str() == text || json::strings(self.properties()).any(|own| own == text);
-            if is_plain && is_credential(self.properties(), name, &all) && !is_visible() {
+            if is_plain
+                && !self.is_public(name)
+                && is_credential(self.properties(), name, &all)
+                && !is_visible()
+            {
                 edit(name, text);
             }
         });
@@ -147,8 +157,14 @@ impl ResourceState {
 
         let visibility = match recorded {
             Some(value) if is_hidden(value) => Visibility::Secret,
-            Some(_) if texts().all(|text| named_in(text).is_none()) => Visibility::Plain,
-            _ if is_credential(self.properties(), name, &Value::Null) => Visibility::Secret,
+            _ if is_credential(self.properties(), name, self.stored_attributes().unwrap_or(&Value::Null))
+                && !self.is_public(name) =>
+            {
+                Visibility::Secret
+            }
+            Some(_) if texts().all(|text| named_in(text).is_none()) && self.stack().is_some() => {
+                Visibility::Plain
+            }
             _ => Visibility::IfVisible,
         };
         UsedAttribute {
@@ -169,5 +185,17 @@ impl ResourceState {
             });
         }
         self.set_own_attributes(data);
+
+        // What is still in plain text was left so on purpose.
+        let earlier = self.own().public_attributes.items().cloned();
+        let public: Vec<String> =
+            earlier.chain(self.exposed_credentials().into_iter().map(|(name, _)| name)).collect();
+        if !public.is_empty() {
+            self.change_own(|own| own.public_attributes.set_items(public));
+        }
+    }
+
+    fn is_public(&self, attribute: &str) -> bool {
+        self.own().public_attributes.items().any(|name| name == attribute)
     }
 }

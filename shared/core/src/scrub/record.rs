@@ -55,14 +55,15 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
         output_reads: Value,
     }
 
-    let has_handlers = ["Custom::", "::CustomResource"]
-        .iter()
-        .any(|mark| memchr::memmem::find(body, mark.as_bytes()).is_some());
-    if has_handlers || may_have_secrets(body) || schema::names_minted_secrets(body) {
+    if has_custom_resources(body) || may_have_secrets(body) || schema::names_minted_secrets(body) {
         return serde_json::from_slice(body);
     }
     let Reads { imports, output_reads } = serde_json::from_slice(body)?;
     Ok([("imports".to_owned(), imports), ("outputReads".to_owned(), output_reads)].into_iter().collect())
+}
+
+pub fn has_custom_resources(body: &[u8]) -> bool {
+    ["Custom::", "::CustomResource"].iter().any(|mark| memchr::memmem::find(body, mark.as_bytes()).is_some())
 }
 
 /// Returns the secrets that AWS or a handler has generated and that a record has in plain text (requirement S16), each with its plaintext.

@@ -76,14 +76,29 @@ pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
 }
 
 /// Whether a field of a JSON secret is a credential. It is one unless its value is explained.
-pub(super) fn is_credential(key: &str, value: &str) -> bool {
-    if is_address(value) {
-        return false;
+pub(crate) fn is_credential(key: &str, value: &str) -> bool {
+    if names_credential(key) || is_passphrase(key, value) {
+        // A password may look like the name of a host.
+        return !(is_address(value) && value.contains(':'));
     }
-    let is_explained = is_common(value)
-        || is_identifier(key, value)
-        || value.split([',', ' ']).all(|item| is_address(item) || is_name(item) || item.starts_with(HEAD));
-    names_credential(key) || !is_explained
+
+    let is_explained =
+        |item: &str| is_address(item) || is_name(item) || is_mail_address(item) || item.starts_with(HEAD);
+    !(is_common(value) || is_identifier(key, value) || value.split([',', ' ']).all(is_explained))
+}
+
+/// Whether a value is too long to be a name, under a key that may also stand for the key of an object or of an item.
+fn is_passphrase(key: &str, value: &str) -> bool {
+    const SHORTEST: usize = 14;
+
+    let is_path = value.contains('/') && (value.contains('.') || value.starts_with("alias/"));
+    words(key).last().is_some_and(|last| last == "auth" || last == "key")
+        && value.len() >= SHORTEST
+        && !is_path
+}
+
+fn is_mail_address(text: &str) -> bool {
+    text.split_once('@').is_some_and(|(name, host)| is_name(name) && is_address(host))
 }
 
 /// Splits a name such as `dbPassword` or `DB_PASSWORD` into its words, in lower case. Digits are left out.
@@ -100,10 +115,10 @@ fn words(name: &str) -> Vec<String> {
 
 /// Whether the name of a field or an attribute says that its value is a credential, and not only something about one.
 pub(crate) fn names_credential(name: &str) -> bool {
-    const PARTS: &str = "accesskey apikey authkey connectionstring credential encryptionkey licensekey masterkey passphrase passwd \
+    const PARTS: &str = "accesskey apikey authkey connectionstring credential encryptionkey licensekey masterkey mnemonic passphrase passwd \
         password privatekey secret sharedkey signingkey token";
-    const WORDS: &str = "jwt pass pepper pw pwd salt";
-    const ABOUT: &str = "arn count date enabled endpoint expiration expiry header id length name path prefix region status time ttl type \
+    const WORDS: &str = "dbpass jwt pass pepper pw pwd salt";
+    const ABOUT: &str = "arn count date enabled endpoint expiration expiry header host id length name path prefix region status time ttl type \
         uri url validity version";
 
     let words = words(name);
@@ -114,7 +129,9 @@ pub(crate) fn names_credential(name: &str) -> bool {
         PARTS.split(' ').any(|part| joined.contains(part)) || words.iter().any(|word| is_in(WORDS, word));
     let is_about =
         words.last().is_some_and(|last| is_in(ABOUT, last) || is_in(ABOUT, last.trim_end_matches('s')));
-    has_word && !is_about && !is_in("clienttoken nexttoken servicetoken", &joined)
+    // Such tokens are published in DNS.
+    let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
+    has_word && !is_about && !is_public && !is_in("clienttoken nexttoken servicetoken", &joined)
 }
 
 /// Whether the key says that a value identifies something, and the value has no sign that an identifier would lack.
@@ -125,6 +142,7 @@ fn is_identifier(key: &str, value: &str) -> bool {
         .last()
         .is_some_and(|last| KINDS.split(' ').any(|kind| kind == last) || last.ends_with("name"));
     has_kind
+        && !words(key).concat().ends_with("secretid")
         && !value.contains("//")
         && value.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter))
 }
@@ -133,6 +151,13 @@ fn is_identifier(key: &str, value: &str) -> bool {
 fn is_name(text: &str) -> bool {
     const LONGEST: usize = 20;
     let is_word = |part: &str| {
+        // Such as a zone, the family of an instance, or a number with its unit.
+        let unit = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        let is_code = part.len() <= 3 || unit.len() <= 2 && part.len() <= 8 || unit == "xlarge";
+        if is_code && part.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit()) {
+            return true;
+        }
+
         let letters = part.trim_end_matches(|letter: char| letter.is_ascii_digit());
         let has_few_digits = letters.is_empty() || part.len() - letters.len() <= 2;
         part.len() <= LONGEST
@@ -146,6 +171,15 @@ fn is_name(text: &str) -> bool {
 /// Whether a value only says where something is: an ARN, an id of EC2, a network, a host, or a URL without a password or a token.
 pub(crate) fn is_address(value: &str) -> bool {
     let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
+    let is_switch = |option: &str| {
+        option.split_once('=').is_some_and(|(_, value)| {
+            value.len() <= 2 || ["disable", "false", "require", "true"].contains(&value)
+        })
+    };
+    let rest = match rest.split_once('?') {
+        Some((place, query)) if query.split('&').all(is_switch) => place,
+        _ => rest,
+    };
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     if is_arn(value) || is_id_of_ec2(value) {
         return true;
@@ -160,7 +194,7 @@ pub(crate) fn is_address(value: &str) -> bool {
         .chars()
         .all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter));
     let has_domain = host.rsplit_once('.').is_some_and(|(_, top)| {
-        "app aws cloud com dev internal io local net org".split(' ').any(|known| known == top)
+        "app aws cloud com dev internal io local net org tech".split(' ').any(|known| known == top)
             || top.len() == 2 && top.chars().all(char::is_alphabetic)
     });
     let is_host = is_number || has_plain_signs && (has_domain || !scheme.is_empty());
@@ -199,6 +233,9 @@ mod tests {
             ("feed", "https://example.com/feed?auth=abc"),
             ("license", "3f2504e0-4f89-11d3-9a0c-0305e82c3301"),
             ("smtp", "Winter2026!"),
+            ("APP_KEY", "correct-horse-battery-staple"),
+            ("DB_PASSWORD", "x7k2m9q4w8z1.ab"),
+            ("VAULT_SECRET_ID", "3f2504e0-4f89-11d3-9a0c-0305e82c3301"),
             ("signingKey", "9f86d081884c7d659a2feaa0c55ad015"),
             ("stripe", "live_51HqLyjWDarjtT1zdp7dc"),
         ] {
@@ -206,7 +243,10 @@ mod tests {
         }
         let settings = [
             ("user", "db_admin"),
-            ("where", "eu-west-1"),
+            ("where", "eu-west-1a"),
+            ("sender", "noreply@example.com"),
+            ("size", "db.r6g.2xlarge"),
+            ("page", "https://example.com/a?lang=en"),
             ("networks", "10.0.0.0/16,2001:db8::/32"),
             ("DATABASE_URL", "postgres://db1.c9x2.eu-west-1.rds.amazonaws.com:5432/shop"),
             ("secretName", "prod/db"),

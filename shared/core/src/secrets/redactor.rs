@@ -342,6 +342,20 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     document.into_iter().filter_map(of).collect()
 }
 
+/// Returns the credentials in the other fields of the secret to one of whose fields a reference leads. `whole` is its text.
+pub fn credentials_beside(field: &Secret, whole: &str) -> Vec<(Secret, Zeroizing<String>)> {
+    let tokens = find_all(&field.token);
+    let reference = tokens.first().and_then(|token| parse(token).ok()).filter(|_| !is_kept(field));
+    let Some(Reference::SecretsManager { id, key: Some(_), .. }) = reference else { return Vec::new() };
+
+    let mut found =
+        fields(&Secret { token: format!("{{{{resolve:secretsmanager:{id}{TAIL}"), ..field.clone() }, whole);
+    found.retain(|(secret, plain)| {
+        !is_common(plain) && key_of(secret).is_some_and(|key| is_credential(key, plain))
+    });
+    found
+}
+
 /// Finds the element of the desired list that corresponds to an element of the list that AWS has returned.
 ///
 /// AWS may add and reorder elements, so this is the element with the same name. If the elements have no

@@ -49,6 +49,8 @@ pub(crate) struct OwnMetadata {
     pub attribute_store: Field<String>,
     /// The references in the properties come from the template. Without this, an earlier scrub may have written them.
     pub references_are_sent: Field<bool>,
+    /// The attributes of a custom resource that sound like credentials, but are parts of names.
+    pub public_attributes: List<String>,
     /// The JSON pointers of properties that have got another stored form for the same value. An undo takes that back without a call.
     pub respelled: List<String>,
     /// The nonce of the run that has done that.

@@ -62,6 +62,21 @@ impl ResourceState {
         }
     }
 
+    /// Does the same for the attributes that are kept one by one.
+    pub(crate) fn follow_hidden_attributes(&mut self, earlier: &Self, present: &Self) {
+        let present = present.attributes();
+        let mut properties = self.properties().clone();
+
+        for (name, old) in earlier.attributes() {
+            if let Some(old) = old.as_str().filter(|old| attribute_store::named_in(old).is_some())
+                && let Some(Value::String(new)) = present.get(&name)
+            {
+                json::edit_strings(&mut properties, &mut |text| *text = text.replace(old, new));
+            }
+        }
+        self.set_properties(properties);
+    }
+
     /// Returns the properties of the last update, whether or not it has failed. The handler of a custom resource is told them as the
     /// old ones.
     pub fn last_sent(&self) -> Node {

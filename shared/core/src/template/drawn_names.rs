@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::sub::{self, SubPart};
 use crate::address::{nested_name, split_parent};
-use crate::resource_types::{CFN_JSON, companion};
+use crate::resource_types::{CFN_JSON, SecondCreate, companion, second_create};
 use crate::schema::{self, PropertyPath};
 use crate::secrets::chance::names_credential;
 use crate::state::tree::NESTED;
@@ -67,9 +67,7 @@ pub fn find(
                 }
             }
 
-            for (name, expression) in
-                members(&resource["Properties"]).filter(|(name, _)| names_credential(name))
-            {
+            for (name, expression) in credentials_in(&resource["Properties"]) {
                 search.visit(stack, expression);
                 for source in search.found.drain(..) {
                     names.push(DrawnName {
@@ -102,6 +100,37 @@ pub fn find(
         }
     }
     names
+}
+
+/// Returns the credentials that a resource sets, at any depth. A variable of the environment only passes one on.
+fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
+    let mut found: Vec<_> = properties.as_array().into_iter().flatten().flat_map(credentials_in).collect();
+    for (name, member) in members(properties).filter(|(name, _)| !name.starts_with("Environment")) {
+        if names_credential(name) {
+            found.push((name, member));
+        } else {
+            found.extend(credentials_in(member));
+        }
+    }
+    found
+}
+
+/// Returns the attributes of custom resources that go to a handler whose second create may do harm.
+pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
+    let mut search =
+        Search { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() };
+
+    for (stack, template) in templates {
+        for (_, resource) in members(&template["Resources"]) {
+            let type_name = resource["Type"].as_str().unwrap_or_default();
+            if schema::is_custom(type_name)
+                && second_create(type_name, &resource["Properties"]) != SecondCreate::Harmless
+            {
+                search.visit(stack, &resource["Properties"]);
+            }
+        }
+    }
+    search.found
 }
 
 fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

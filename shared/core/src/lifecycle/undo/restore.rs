@@ -132,7 +132,7 @@ impl Rollback<'_> {
         }
     }
 
-    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback. Nobody has the earlier ones.
+    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback.
     fn with_present_responses(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
         for step in &self.plan.applies {
@@ -143,6 +143,15 @@ impl Rollback<'_> {
                 && let Some(present) = now.response()
             {
                 state.use_response(earlier, present);
+            }
+
+            // CloudFormation gives a remaining resource the present attributes of another one.
+            if before.stack().is_some()
+                && schema::is_custom(before.type_name())
+                && let Some(source) = &step.before
+                && let Some(now) = self.engine.resource(&step.id)
+            {
+                state.follow_hidden_attributes(source, &now);
             }
         }
         state

@@ -53,7 +53,7 @@ fn add_response(
         // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
         if facts(state.type_name()).parent_of_credential.is_none() {
             state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into());
-            state.set_own_attributes(attributes);
+            state.set_response_data(attributes);
         }
         state.set_stack(identifier);
         return;
