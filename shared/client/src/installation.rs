@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
-use aws_sdk_cloudformation::types::{Capability, OnFailure, Parameter, Stack, StackEvent, Tag};
+use aws_sdk_cloudformation::types::{Stack, StackEvent};
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
 use cdkd_core::assets::bucket_policy::with_tls_only;
 use cdkd_core::text::several;
 use cdkd_http::Failure;
+use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource, UpdateOptions};
 use cdkd_http::validation::{FailedOperation, explain};
 use serde_json::{Value, json};
 
@@ -216,9 +217,8 @@ impl Client {
             Some(found) if found.status == "UPDATE_ROLLBACK_FAILED" => {
                 log("CloudFormation is continuing the rollback of the last upgrade");
                 let earlier = self.event_ids(&found.stack_id).await?;
-                let rollback = self.cloudformation().continue_update_rollback().stack_name(&found.stack_id);
-                let rollback = rollback.send().await;
-                rollback.map_err(|error| Error::of_sdk(&error, "roll back the stack `cdkd`"))?;
+                let rollback = self.driver(&found.stack_id).continue_rollback().await;
+                rollback.map_err(|failure| Error::of_failure(failure, "roll back the stack `cdkd`"))?;
                 let back = self.wait_for_stack(&found.stack_id, &earlier, log).await?;
                 if !back.as_ref().is_some_and(Installation::is_complete) {
                     return Err(self.stack_failure(&found.stack_id, &earlier, "roll back").await);
@@ -373,6 +373,10 @@ impl Client {
         format!("{host}/{key}")
     }
 
+    fn driver(&self, stack: &str) -> StackDriver {
+        StackDriver::new(&self.config, &self.region, stack)
+    }
+
     async fn deploy_stack(
         &self,
         found: Option<Installation>,
@@ -380,36 +384,29 @@ impl Client {
         InstallOptions { parameters, role, tags }: InstallOptions,
         log: &dyn Fn(&str),
     ) -> Result<Installation> {
-        let client = self.cloudformation();
-        let template = self.object_url(bucket, &format!("{prefix}template.yaml"));
-        let parameter = |(name, value): (String, String)| {
-            Parameter::builder().parameter_key(name).parameter_value(value).build()
+        let driver = self.driver(STACK).with_role(role);
+        let template = TemplateSource::Url(self.object_url(bucket, &format!("{prefix}template.yaml")));
+        let settings = StackSettings {
+            parameters: parameters.into_iter().map(|(name, value)| (name, Some(value))).collect(),
+            tags: Some(tags).filter(|tags| !tags.is_empty()),
+            topics: Vec::new(),
         };
-        let parameters: Vec<Parameter> = parameters.into_iter().map(parameter).collect();
-        let tags: Vec<Tag> =
-            tags.into_iter().map(|(key, value)| Tag::builder().key(key).value(value).build()).collect();
-        // An empty list would remove the tags of the stack.
-        let tags = Some(tags).filter(|tags| !tags.is_empty());
+
         let (stack_id, earlier) = if let Some(found) = found {
             let earlier = self.event_ids(&found.stack_id).await?;
-            let update = client.update_stack().stack_name(STACK).template_url(&template);
-            let update = update.set_role_arn(role).set_tags(tags);
-            let update = update.set_parameters(Some(parameters)).capabilities(Capability::CapabilityNamedIam);
-            match update.send().await {
+            match driver.update(template, &settings, UpdateOptions::default()).await {
                 Ok(_) => (found.stack_id, earlier),
-                Err(error) => match Failure::of(&error) {
-                    failure if failure.message.contains("No updates") => return Ok(found),
-                    failure => return Err(Error::of_failure(failure, "update the stack `cdkd`")),
-                },
+                Err(failure) if failure.stack_message() == StackMessage::NoUpdates => return Ok(found),
+                Err(failure) => return Err(Error::of_failure(failure, "update the stack `cdkd`")),
             }
         } else {
-            let create = client.create_stack().stack_name(STACK).template_url(&template);
-            let create = create.set_role_arn(role).set_tags(tags);
-            let create = create.set_parameters(Some(parameters)).capabilities(Capability::CapabilityNamedIam);
-            let created = create.on_failure(OnFailure::Delete).send().await;
-            let created = created.map_err(|error| Error::of_sdk(&error, "create the stack `cdkd`"))?;
-            (created.stack_id.unwrap_or_else(|| STACK.to_owned()), BTreeSet::new())
+            let created = driver.create(template, &settings, OnFailure::Delete).await;
+            (
+                created.map_err(|failure| Error::of_failure(failure, "create the stack `cdkd`"))?,
+                BTreeSet::new(),
+            )
         };
+
         let done = self.wait_for_stack(&stack_id, &earlier, log).await?;
         match done {
             Some(done) if ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&done.status.as_str()) => Ok(done),
@@ -504,8 +501,8 @@ impl Client {
     async fn delete_stack(&self, found: &Installation, log: &dyn Fn(&str)) -> Result<()> {
         log("deleting the CloudFormation stack `cdkd`");
         let earlier = self.event_ids(&found.stack_id).await?;
-        let deleted = self.cloudformation().delete_stack().stack_name(&found.stack_id).send().await;
-        deleted.map_err(|error| Error::of_sdk(&error, "delete the stack `cdkd`"))?;
+        let deleted = self.driver(&found.stack_id).delete().await;
+        deleted.map_err(|failure| Error::of_failure(failure, "delete the stack `cdkd`"))?;
         match self.wait_for_stack(&found.stack_id, &earlier, log).await? {
             Some(left) if left.status != "DELETE_COMPLETE" => {
                 Err(self.stack_failure(&found.stack_id, &earlier, "delete").await)

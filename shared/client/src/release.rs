@@ -32,7 +32,7 @@ use cdkd_http::Failure;
 use serde_json::{Map, Value};
 
 pub use self::adoption::InCloudFormation;
-use self::change_sets::{Settings, change_set_name, refuse_replacements};
+use self::change_sets::{change_set_name, deployed_settings, refuse_replacements};
 use self::stack::{is_complete, status};
 pub use self::twin::Twin;
 use crate::Client;
@@ -265,7 +265,7 @@ impl Client {
         let stack = self.released(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
         let changes =
-            stack.change_set(change_set, &deployed.preview(&exports), Settings::of(&deployed)).await?;
+            stack.change_set(change_set, &deployed.preview(&exports), deployed_settings(&deployed)).await?;
         stack.discard(change_set).await?;
         refuse_replacements(&stack, &changes)
     }

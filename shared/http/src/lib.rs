@@ -5,6 +5,7 @@
 
 mod failure;
 pub mod lambda;
+pub mod stacks;
 pub mod validation;
 pub mod xml;
 

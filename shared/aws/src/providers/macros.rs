@@ -11,11 +11,11 @@ use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::template::macros::{Confirmation, Expansion};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
+use cdkd_http::stacks::{ChangeSetKind, StackDriver, StackSettings};
 use serde_json::{Value, json};
 
 use super::templates;
 use crate::clients::failure::Failure;
-use crate::references::cloudformation::TemplateSource;
 use crate::{Invocation, settings, system};
 
 /// How the names of the empty stacks begin. The functions may create and delete no others.
@@ -170,6 +170,10 @@ impl EmptyStack<'_> {
         format!("{MARKERS}{}/{}", self.region, self.name)
     }
 
+    fn driver(&self) -> StackDriver {
+        self.invocation.aws.own_service_apis().stack(&self.region, &self.name)
+    }
+
     /// The name of the stack makes CloudFormation recognize a request that is repeated.
     async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
         input["StackName"] = json!(self.name);
@@ -188,21 +192,12 @@ impl EmptyStack<'_> {
             "ValidationError" => refused(expansion, &failure.message),
             _ => failure.into_error(&format!("run the macros of stack `{}`", expansion.stack)),
         };
-        let parameters = expansion.parameters.iter();
-        let parameters =
-            parameters.map(|(name, value)| json!({ "ParameterKey": name, "ParameterValue": value }));
+        let parameters = expansion.parameters.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
+        let given = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
+        let template = self.invocation.runs.template_source(source, &expansion.template).await?;
+
         let change_set = json!({ "ChangeSetName": "expand" });
-        let mut input = json!({
-            "ChangeSetName": "expand", "ChangeSetType": "CREATE", "Parameters": parameters.collect::<Value>(),
-            "Capabilities": ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"],
-            // The validation would find the resources that the real stack has already.
-            "DisableValidation": true,
-        });
-        match self.invocation.runs.template_source(source, &expansion.template).await? {
-            TemplateSource::Body(body) => input["TemplateBody"] = json!(body),
-            TemplateSource::Url(url) => input["TemplateURL"] = json!(url),
-        }
-        match self.ask("CreateChangeSet", input).await {
+        match self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &given).await {
             Err(failure) if !failure.code.starts_with("AlreadyExists") => return Err(failed(failure)),
             _ => {}
         }
@@ -230,7 +225,7 @@ impl EmptyStack<'_> {
     }
 
     async fn delete(&self) -> Result<()> {
-        let deleted = self.ask("DeleteStack", json!({})).await;
+        let deleted = self.driver().delete().await;
         deleted.map_err(|failure| failure.into_error(&format!("delete the empty stack `{}`", self.name)))?;
         self.invocation
             .aws

@@ -5,22 +5,24 @@
 
 use std::time::Duration;
 
+use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::name::ResourceType;
 use cdkd_core::protocol::stack_status::failure_of;
-use cdkd_core::provider::single_resource_stack::{self, policy_without_replacement};
+use cdkd_core::provider::single_resource_stack::{self};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::{Address, Remains};
 use cdkd_core::resource_types::Service;
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
+use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, UpdateOptions};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::cloud_control::refused;
 use super::single_resource_stacks::{NEXT_POLL, SingleResourceStacks, outputs};
 use crate::clients::failure::Failure;
-use crate::references::cloudformation::{CAPABILITIES, is_missing};
+use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::{settings, system};
 
@@ -227,7 +229,7 @@ impl RemainingResource<'_> {
     /// The caller must have the turn.
     async fn delete_if_empty(&self) -> ProviderResult<()> {
         if self.wait().await?.is_some_and(|found| found.is_empty()) {
-            self.ask("DeleteStack", json!({})).await.map_err(|failure| refused(&failure, &self.doing()))?;
+            self.driver().delete().await.map_err(|failure| refused(&failure, &self.doing()))?;
         }
         Ok(())
     }
@@ -236,15 +238,16 @@ impl RemainingResource<'_> {
     async fn begin(&self, found: &Found, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
         let template = found.remains.add_to(Proxy::from_template(&found.template).template(prefix));
-        let (parameter, source) = self.stacks.source(self.address.stack, &template).await?;
-        let mut input = json!({ parameter: source, "Capabilities": CAPABILITIES });
-        if denies_replacement {
-            input["StackPolicyDuringUpdateBody"] = policy_without_replacement().to_string().into();
-        }
-        match self.ask("UpdateStack", input).await {
+        let source = self.stacks.source(self.address.stack, &template).await?;
+        let options = UpdateOptions {
+            policy_during_update: denies_replacement.then_some(NO_REPLACEMENT),
+            ..UpdateOptions::default()
+        };
+
+        match self.driver().update(source, &StackSettings::default(), options).await {
             Ok(_) => Ok(()),
             // The exports of the stack have begun to change in the meantime, so the call is repeated.
-            Err(failure) if failure.message.contains("_IN_PROGRESS state") => self.still_busy(),
+            Err(failure) if failure.stack_message() == StackMessage::Busy => self.still_busy(),
             Err(failure) => Err(refused(&failure, &self.doing())),
         }
     }
@@ -307,6 +310,10 @@ impl RemainingResource<'_> {
         let reason =
             last_failure(&self.stacks.invocation.aws, &self.stacks.key.region, stack, Some(logical_id)).await;
         reason.unwrap_or_else(|| format!("the events of the stack `{stack}` say why"))
+    }
+
+    fn driver(&self) -> StackDriver {
+        self.stacks.invocation.aws.acting_service_apis().stack(&self.stacks.key.region, self.address.stack)
     }
 
     /// Sends a request with the role that changes resources. CloudFormation goes on with the role of the stack, if that has one.

@@ -26,6 +26,7 @@ use cdkd_core::services::{
     region_of_existence_check,
 };
 use cdkd_http as http;
+use cdkd_http::stacks::StackDriver;
 use cdkd_http::validation::FailedOperation;
 use cdkd_http::{Request, xml};
 use serde_json::{Value, json};
@@ -158,6 +159,11 @@ impl ServiceApis {
     /// Does the same as [`http::validation::explain`], with this role.
     pub(crate) async fn explain(&self, operation: FailedOperation<'_>, reason: String) -> String {
         http::validation::explain(&clients::retrying(&self.config, operation.region), operation, reason).await
+    }
+
+    /// Every change of a stack may be repeated, because its name or its token makes CloudFormation recognize the first one.
+    pub(crate) fn stack(&self, region: &Region, name: &str) -> StackDriver {
+        StackDriver::new(&clients::retrying(&self.config, region), region, name)
     }
 
     pub fn ask<'f>(
@@ -308,9 +314,7 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name
     let below = |key: &str| if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
     match value {
         // An object with any names is a list of keys and values.
-        Value::Object(fields)
-            if of == Service::Sns && name == "Attributes" || name.ends_with(".ResourceIdentifier") =>
-        {
+        Value::Object(fields) if of == Service::Sns && name == "Attributes" => {
             for (position, (key, value)) in fields.iter().enumerate() {
                 form.append_pair(&below(&format!("entry.{}.key", position + 1)), key);
                 flatten(form, of, &below(&format!("entry.{}.value", position + 1)), value);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ::cdkd_http as http;
 use cdkd_core::address::ResourceAddress;
+use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region, ResourceType};
 use cdkd_core::protocol::stack_status::outcome;
@@ -20,12 +21,15 @@ use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Request;
+use cdkd_http::stacks::{
+    ChangeSetKind, OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource, UpdateOptions,
+};
 use cdkd_http::validation::FailedOperation;
 use serde_json::{Map, Value, json};
 
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::{CloudControl, refused};
-use crate::references::cloudformation::{CAPABILITIES, CloudFormation, TemplateSource};
+use crate::references::cloudformation::CloudFormation;
 use crate::{Invocation, settings, system};
 
 /// How long to wait before the next poll of a stack. An account may ask for stacks only some
@@ -184,13 +188,13 @@ impl SingleResourceStacks<'_> {
                     let Some(resource) = import_of(logical_id, state) else {
                         return fail(400, format!("the identifier of `{logical_id}` is not known"));
                     };
-                    let mut input = change_set.clone();
-                    input["ChangeSetType"] = json!("IMPORT");
-                    input["ResourcesToImport"] = json!([resource]);
-                    input["RoleARN"] = json!(self.invocation.settings.exec_role);
-                    input["Capabilities"] = json!(CAPABILITIES);
-                    input["TemplateBody"] = json!(in_ascii(&template_of_import(logical_id, state)));
-                    self.ask("CreateChangeSet", input).await.map_err(|failure| refused(&failure, &doing))?;
+                    let template = TemplateSource::Body(in_ascii(&template_of_import(logical_id, state)));
+                    let kind = ChangeSetKind::Import(&[resource]);
+                    let created = self
+                        .acting(name)
+                        .create_change_set("import", kind, template, &StackSettings::default())
+                        .await;
+                    created.map_err(|failure| refused(&failure, &doing))?;
                 }
                 "REVIEW_IN_PROGRESS" => {
                     let seen = self.ask("DescribeChangeSet", change_set.clone()).await;
@@ -202,7 +206,7 @@ impl SingleResourceStacks<'_> {
                         return fail(400, reason);
                     }
                     if seen["ExecutionStatus"] == "AVAILABLE" {
-                        let begun = self.ask("ExecuteChangeSet", change_set.clone()).await;
+                        let begun = self.driver(name).execute_change_set("import").await;
                         begun.map_err(|failure| refused(&failure, &doing))?;
                     }
                 }
@@ -234,7 +238,7 @@ impl SingleResourceStacks<'_> {
 
     /// Deletes a stack without a resource. If that fails, nothing is lost but the name of the stack.
     async fn remove_stack(&self, name: &str) {
-        if let Err(failure) = self.ask("DeleteStack", json!({ "StackName": name })).await {
+        if let Err(failure) = self.driver(name).delete().await {
             tracing::warn!(name, error = failure.message, "an empty stack could not be deleted");
         }
     }
@@ -264,18 +268,13 @@ impl SingleResourceStacks<'_> {
                     return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
                 }
                 let sent = if is_retained(&template) && status != "DELETE_FAILED" {
-                    self.ask("DeleteStack", json!({ "StackName": stack })).await
+                    self.driver(stack).delete().await
                 } else if is_updated || status == "DELETE_FAILED" {
                     let operation = if is_updated { Operation::Update } else { Operation::Delete };
                     Err(Failure::new(400, status, self.reason(stack, operation).await))
                 } else {
                     is_updated = true;
-                    let (parameter, source) = self.source(stack, &retained(&template)).await?;
-                    let input = json!({
-                        "StackName": stack, parameter: source, "Capabilities": CAPABILITIES,
-                        "RoleARN": self.invocation.settings.exec_role,
-                    });
-                    self.ask("UpdateStack", input).await
+                    self.acting(stack).update_template(self.source(stack, &retained(&template)).await?).await
                 };
                 sent.map_err(|failure| refused(&failure, &doing))?;
             }
@@ -284,7 +283,15 @@ impl SingleResourceStacks<'_> {
         Ok(false)
     }
 
-    /// Every action on a stack may be repeated, because its name or its token makes CloudFormation recognize the first one.
+    pub(super) fn driver(&self, stack: &str) -> StackDriver {
+        self.invocation.aws.own_service_apis().stack(&self.key.region, stack)
+    }
+
+    /// Returns the driver with which CloudFormation gets the role of the app's stack.
+    pub(super) fn acting(&self, stack: &str) -> StackDriver {
+        self.driver(stack).with_role(self.invocation.settings.exec_role.clone())
+    }
+
     pub(super) async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
         let request = Service::CloudFormation.idempotent(action).with(input);
         self.invocation.aws.own_service_apis().ask(&request, &self.key.region).await
@@ -326,31 +333,22 @@ impl SingleResourceStacks<'_> {
             operation
         };
 
-        let action = match operation {
-            Operation::Create => "CreateStack",
-            Operation::Update => "UpdateStack",
-            Operation::Delete => "DeleteStack",
+        let driver = self.acting(name).with_client_token(client_token);
+        let plain = &StackSettings::default();
+        let options = UpdateOptions {
+            policy_during_update: intent.denies_replacement.then_some(NO_REPLACEMENT),
+            ..UpdateOptions::default()
         };
-        let mut input = json!({
-            "StackName": name,
-            "ClientRequestToken": client_token,
-            "RoleARN": self.invocation.settings.exec_role,
-        });
-        if *operation == Operation::Create {
-            input["OnFailure"] = json!("DELETE");
-        }
-        if intent.denies_replacement {
-            input["StackPolicyDuringUpdateBody"] =
-                single_resource_stack::policy_without_replacement().to_string().into();
-        }
 
         let response = loop {
-            if *operation != Operation::Delete {
-                let (parameter, source) = self.source(name, &template).await?;
-                input[parameter] = json!(source);
-                input["Capabilities"] = json!(CAPABILITIES);
-            }
-            match self.ask(action, input.clone()).await {
+            let begun = match operation {
+                Operation::Create => {
+                    driver.create(self.source(name, &template).await?, plain, OnFailure::Delete).await
+                }
+                Operation::Update => driver.update(self.source(name, &template).await?, plain, options).await,
+                Operation::Delete => driver.delete().await.map(|()| name.to_owned()),
+            };
+            match begun {
                 Err(failure) => match single_resource_stack::without_refused(template, &failure.message) {
                     Some(smaller) => template = smaller,
                     None => break Err(failure),
@@ -361,18 +359,15 @@ impl SingleResourceStacks<'_> {
 
         let token = |stack: &str| format!("{TOKEN}{}|{type_name}|{stack}", operation.name());
         match response {
-            Ok(response) => {
-                let stack = response["StackId"].as_str().unwrap_or(name);
-                Ok(Progress {
-                    request_token: token(stack),
-                    status: Status::InProgress,
-                    identifier: None,
-                    model: None,
-                    retry_after: Some(settings::now() + NEXT_POLL),
-                })
-            }
+            Ok(stack) => Ok(Progress {
+                request_token: token(&stack),
+                status: Status::InProgress,
+                identifier: None,
+                model: None,
+                retry_after: Some(settings::now() + NEXT_POLL),
+            }),
             // An earlier try has begun the same update. Only cdkd changes these stacks.
-            Err(failure) if failure.message.contains("_IN_PROGRESS state") => self.follow(&token(name)).await,
+            Err(failure) if failure.stack_message() == StackMessage::Busy => self.follow(&token(name)).await,
             Err(mut failure) if failure.code == "AlreadyExistsException" => {
                 let found = self.find(name).await?;
                 let description = found["Description"].as_str().unwrap_or_default();
@@ -384,7 +379,7 @@ impl SingleResourceStacks<'_> {
                 "AlreadyExists".clone_into(&mut failure.code);
                 Err(refused(&failure, &format!("create a resource of type {type_name}")))
             }
-            Err(failure) if failure.message.contains("No updates are to be performed") => Ok(Progress {
+            Err(failure) if failure.stack_message() == StackMessage::NoUpdates => Ok(Progress {
                 request_token: token(name),
                 status: Status::Success,
                 identifier: Some(name.into()),
@@ -412,15 +407,10 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the parameter of a request with a template, and its value.
-    pub(super) async fn source(
-        &self,
-        name: &str,
-        template: &Value,
-    ) -> ProviderResult<(&'static str, String)> {
+    pub(super) async fn source(&self, name: &str, template: &Value) -> ProviderResult<TemplateSource> {
         let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
         match self.invocation.runs.template_source(&key, template).await {
-            Ok(TemplateSource::Body(body)) => Ok(("TemplateBody", body)),
-            Ok(TemplateSource::Url(url)) => Ok(("TemplateURL", url)),
+            Ok(source) => Ok(source),
             Err(error) => {
                 // The call may be repeated.
                 let failure = Failure::new(503, error.code().name(), error.message());
@@ -490,11 +480,10 @@ impl SingleResourceStacks<'_> {
 
     /// Describes a stack. The description is empty if there is no such stack.
     pub(super) async fn find(&self, stack: &str) -> ProviderResult<Value> {
-        match self.ask("DescribeStacks", json!({ "StackName": stack })).await {
-            Ok(mut response) => Ok(response["Stacks"][0].take()),
-            Err(failure) if failure.message.contains("does not exist") => Ok(Value::Null),
-            Err(failure) => Err(refused(&failure, &format!("describe the stack `{stack}`"))),
-        }
+        self.driver(stack)
+            .describe()
+            .await
+            .map_err(|failure| refused(&failure, &format!("describe the stack `{stack}`")))
     }
 
     /// Returns why the last operation on a stack has failed. Where a nested stack is the reason, its own reason says more.

@@ -5,11 +5,12 @@ use cdkd_core::protocol::stack_update::{Action, Stage};
 use cdkd_core::provider::temporary_stack::{CANNOT_IMPORT, TemporaryStack};
 use cdkd_core::provider::{ProviderResult, refusal};
 use cdkd_core::services::Operation;
-use serde_json::{Value, json};
+use cdkd_http::Failure;
+use cdkd_http::stacks::{ChangeSetKind, StackMessage, StackSettings, UpdateOptions};
+use serde_json::json;
 
 use super::cloud_control::refused;
 use super::single_resource_stacks::SingleResourceStacks;
-use crate::references::cloudformation::CAPABILITIES;
 
 const CHANGE_SET: &str = "import";
 
@@ -55,7 +56,7 @@ impl StackUpdate<'_> {
         if refused.may_pass() {
             return Err(refused);
         }
-        if refused.message.contains("No updates are to be performed") {
+        if StackMessage::parse(&refused.message) == StackMessage::NoUpdates {
             return Ok(Some(Stage::Changed));
         }
         // An earlier try of the same request may have arrived.
@@ -66,63 +67,57 @@ impl StackUpdate<'_> {
     }
 
     async fn create_change_set(&self) -> ProviderResult<()> {
-        let input = json!({
-            "ChangeSetName": CHANGE_SET, "ChangeSetType": "IMPORT", "ResourcesToImport": [self.stack.resource],
-        });
-        self.send_template("CreateChangeSet", &self.stack.old_template, input).await
+        let TemporaryStack { name, resource, old_template, .. } = &self.stack;
+        let template = self.stacks.source(name, old_template).await?;
+        let kind = ChangeSetKind::Import(std::slice::from_ref(resource));
+
+        let created = self
+            .stacks
+            .acting(name)
+            .create_change_set(CHANGE_SET, kind, template, &StackSettings::default())
+            .await;
+        self.outcome(created, "create").map(drop)
     }
 
     async fn execute_change_set(&self) -> ProviderResult<()> {
-        let change_set = json!({ "ChangeSetName": CHANGE_SET });
-        let found = self.ask("DescribeChangeSet", change_set.clone()).await?;
-
+        let name = &self.stack.name;
+        let found = self
+            .stacks
+            .ask("DescribeChangeSet", json!({ "StackName": name, "ChangeSetName": CHANGE_SET }))
+            .await;
+        let found = self.outcome(found, "describe")?;
         if found["Status"] == "FAILED" {
             let reason = found["StatusReason"].as_str().unwrap_or_default().to_owned();
-            let reason = self.stacks.explain(&self.stack.name, Some(CHANGE_SET), reason).await;
-            return Err(refusal(CANNOT_IMPORT, &reason));
+            return Err(refusal(CANNOT_IMPORT, &self.stacks.explain(name, Some(CHANGE_SET), reason).await));
         }
+
         if found["ExecutionStatus"] == "AVAILABLE" {
-            self.ask("ExecuteChangeSet", change_set).await?;
+            self.outcome(self.stacks.driver(name).execute_change_set(CHANGE_SET).await, "import into")?;
         }
         Ok(())
     }
 
     async fn update(&self) -> ProviderResult<()> {
-        let input = json!({
-            "ClientRequestToken": self.client_token, "StackPolicyDuringUpdateBody": ONLY_MODIFY,
-            "DisableRollback": !self.stack.may_roll_back,
-        });
-        self.send_template("UpdateStack", &self.stack.new_template, input).await
+        let TemporaryStack { name, new_template, may_roll_back, .. } = &self.stack;
+        let template = self.stacks.source(name, new_template).await?;
+        let options = UpdateOptions {
+            policy_during_update: Some(ONLY_MODIFY),
+            disables_rollback: !may_roll_back,
+            ..UpdateOptions::default()
+        };
+
+        let driver = self.stacks.acting(name).with_client_token(self.client_token);
+        self.outcome(driver.update(template, &StackSettings::default(), options).await, "update").map(drop)
     }
 
     async fn delete(&self, status: &str) -> ProviderResult<()> {
-        let mut input = json!({});
-        if status == "DELETE_FAILED" {
-            input["RetainResources"] = json!([self.stack.resource["LogicalResourceId"]]);
-        }
-        self.ask("DeleteStack", input).await.map(drop)
+        let retained = (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());
+        self.outcome(self.stacks.driver(&self.stack.name).delete_retaining(retained).await, "delete")
     }
 
-    async fn send_template(
-        &self,
-        action: &'static str,
-        template: &Value,
-        mut input: Value,
-    ) -> ProviderResult<()> {
-        let (parameter, source) = self.stacks.source(&self.stack.name, template).await?;
-
-        input[parameter] = json!(source);
-        input["Capabilities"] = json!(CAPABILITIES);
-        input["RoleARN"] = json!(self.stacks.invocation.settings.exec_role);
-        self.ask(action, input).await.map(drop)
-    }
-
-    async fn ask(&self, action: &'static str, mut input: Value) -> ProviderResult<Value> {
-        let name = &self.stack.name;
-        input["StackName"] = json!(name);
-
-        let response = self.stacks.ask(action, input).await;
-        response
-            .map_err(|failure| refused(&failure, &format!("call {action} for the temporary stack `{name}`")))
+    fn outcome<T>(&self, response: Result<T, Failure>, verb: &str) -> ProviderResult<T> {
+        response.map_err(|failure| {
+            refused(&failure, &format!("{verb} the temporary stack `{}`", self.stack.name))
+        })
     }
 }

@@ -14,6 +14,7 @@ use aws_sdk_cloudformation::types::{Export, Stack, StackStatus};
 use cdkd_core::Result;
 use cdkd_core::name::{ExportName, RecordKey, Region};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
+use cdkd_http::stacks::{StackMessage, TemplateSource};
 use serde_json::Value;
 
 use crate::clients::failure::Failure;
@@ -27,12 +28,6 @@ pub(crate) type Exports = BTreeMap<ExportName, String>;
 /// The values of outputs by name. A value that looks like a dynamic reference is ordinary text
 /// (requirement S15).
 pub(crate) type Published = BTreeMap<String, String>;
-
-/// A template as a request has it.
-pub(crate) enum TemplateSource {
-    Body(String),
-    Url(String),
-}
 
 impl RunsBucket {
     /// Returns a template as a request has it. A long one is written to the runs bucket, under `key`.
@@ -48,9 +43,6 @@ impl RunsBucket {
         Ok(TemplateSource::Url(format!("https://s3.{region}.{suffix}/{bucket}/{key}")))
     }
 }
-
-/// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
-pub(crate) const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
 
 /// The response of CloudFormation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,7 +121,7 @@ fn refused(failure: Failure, doing: &str) -> Result<String> {
 
 /// Whether a request has failed because CloudFormation has no such stack.
 pub(crate) fn is_missing(failure: &Failure) -> bool {
-    failure.code == "ValidationError" && failure.message.contains("does not exist")
+    failure.code == "ValidationError" && failure.stack_message() == StackMessage::NoSuchStack
 }
 
 /// Returns the only one of these stacks that is not deleted.

@@ -9,10 +9,11 @@ use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
 use cdkd_core::resource_types::Service;
 use cdkd_core::{Code, Error, Result};
+use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource};
 use serde_json::{Value, json};
 
 use crate::clients::failure::Failure;
-use crate::references::cloudformation::{CAPABILITIES, TemplateSource, is_missing};
+use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::store::stack::Session;
 use crate::system;
@@ -37,6 +38,11 @@ struct Found {
 }
 
 impl ProxyStack<'_> {
+    fn driver(&self) -> StackDriver {
+        let Session { invocation, key, .. } = self.session;
+        invocation.aws.acting_service_apis().stack(&key.region, key.stack.as_str())
+    }
+
     /// Every action on a proxy stack may be repeated, because CloudFormation refuses a second create or update.
     async fn ask(&self, action: &'static str, mut input: Value) -> std::result::Result<Value, Failure> {
         let Session { invocation, key, .. } = self.session;
@@ -126,38 +132,42 @@ impl ProxyStack<'_> {
                 );
                 if is_broken {
                     // The next run tries again if this fails.
-                    let _deleted = self.ask("DeleteStack", json!({})).await;
+                    let _deleted = self.driver().delete().await;
                 }
                 return Err(Error::new(Code::ProvisioningFailed, message));
             }
             let remains = found.as_ref().map(|proxy| proxy.remains.clone()).unwrap_or_default();
             let sent = match (found, is_broken || next.is_empty() && remains.is_empty()) {
-                (Some(_), true) => self.ask("DeleteStack", json!({})).await,
-                (Some(_), false) => self.ask("UpdateStack", self.template(&next, &remains).await?).await,
-                (None, _) => self.ask("CreateStack", self.template(&next, &remains).await?).await,
+                (Some(_), true) => self.driver().delete().await,
+                (Some(_), false) => {
+                    self.driver().update_template(self.template(&next, &remains).await?).await
+                }
+                (None, _) => {
+                    let template = self.template(&next, &remains).await?;
+                    self.driver()
+                        .create(template, &StackSettings::default(), OnFailure::RollBack)
+                        .await
+                        .map(drop)
+                }
             };
             match sent {
                 // A remaining resource has begun to change in the meantime.
-                Err(failure) if !remains.is_empty() && failure.message.contains("_IN_PROGRESS state") => {
+                Err(failure) if !remains.is_empty() && failure.stack_message() == StackMessage::Busy => {
                     continue;
                 }
                 Err(failure) if !may_be_repeated(&failure) => return Err(self.failed(failure, "change")),
-                Ok(_) | Err(_) => {}
+                Ok(()) | Err(_) => {}
             }
             // A stack that could not be created earlier is deleted first.
             was_sent = !is_broken || self.find().await?.is_some();
         }
     }
 
-    /// Returns the input of a request with the template for this content.
-    async fn template(&self, content: &Proxy, remains: &Remains) -> Result<Value> {
+    async fn template(&self, content: &Proxy, remains: &Remains) -> Result<TemplateSource> {
         let Session { invocation, key, run, .. } = self.session;
         let place = run.stack_document(key, "proxy.json");
         let template = remains.add_to(content.template(&invocation.settings.prefix));
-        Ok(match invocation.runs.template_source(&place, &template).await? {
-            TemplateSource::Body(body) => json!({ "TemplateBody": body, "Capabilities": CAPABILITIES }),
-            TemplateSource::Url(url) => json!({ "TemplateURL": url, "Capabilities": CAPABILITIES }),
-        })
+        invocation.runs.template_source(&place, &template).await
     }
 
     /// Returns why the last operation has failed.
@@ -171,8 +181,8 @@ impl ProxyStack<'_> {
 /// Whether CloudFormation may have refused a request only because an earlier try has arrived. The stack then shows the outcome.
 fn may_be_repeated(failure: &Failure) -> bool {
     failure.code == "AlreadyExistsException"
-        || failure.message.contains("_IN_PROGRESS state")
-        || failure.message.contains("No updates are to be performed")
+        || failure.stack_message() == StackMessage::Busy
+        || failure.stack_message() == StackMessage::NoUpdates
 }
 
 fn not_a_proxy(key: &RecordKey) -> Error {

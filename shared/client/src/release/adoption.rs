@@ -18,10 +18,11 @@ use cdkd_core::template::for_cloudformation::pins::{pinned, unpinned};
 use cdkd_core::template::for_cloudformation::{
     StackProtection, is_being_adopted, is_no_change, original, probes,
 };
+use cdkd_http::stacks::UpdateOptions;
 use serde_json::{Map, Value};
 
-use super::change_sets::{Settings, change_set_name};
-use super::stack::{capabilities, status};
+use super::change_sets::{change_set_name, previous_settings};
+use super::stack::status;
 use super::{ReleasedStack, refused};
 use crate::Client;
 use crate::error::{Error, Result};
@@ -148,17 +149,17 @@ impl<'c> ReleasedStack<'c> {
             self.protect().await?;
         }
         let template = self.harmless_template(found, adopting).await?;
-        let (body, url) = self.body(&template).await?;
-        let update =
-            self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
-        let settings = Settings::previous(found, &template);
-        let update = update.set_parameters(Some(settings.parameters)).set_tags(settings.tags);
-        let update = update.set_stack_policy_body(self.policy_to_restore(adopting).await?);
-        let sent = update
-            .stack_policy_during_update_body(stack_policy::for_undo(adopting))
-            .set_capabilities(Some(capabilities()))
-            .send();
-        sent.await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
+        let source = self.source(&template).await?;
+        let of_owner = self.policy_to_restore(adopting).await?;
+        let for_undo = stack_policy::for_undo(adopting);
+        let options = UpdateOptions {
+            policy_during_update: Some(&for_undo),
+            policy: of_owner.as_deref(),
+            ..UpdateOptions::default()
+        };
+
+        let sent = self.driver().update(source, &previous_settings(found, &template), options).await;
+        sent.map_err(|failure| Error::of_failure(failure, &format!("update the stack {self}")))?;
         if self.is_being_adopted().await? {
             let message =
                 format!("CloudFormation could not give {self} its template back: {}", self.reasons().await);
@@ -193,7 +194,7 @@ impl<'c> ReleasedStack<'c> {
         for template in [with_pins.clone(), pinned(&with_pins, &values)] {
             let change_set = change_set_name();
             let previewed =
-                self.change_set(&change_set, &template, Settings::previous(found, &template)).await?;
+                self.change_set(&change_set, &template, previous_settings(found, &template)).await?;
             self.discard(&change_set).await?;
             changed = previewed
                 .into_iter()

@@ -3,45 +3,38 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_sdk_cloudformation::types::{
-    ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, ExecutionStatus, Parameter,
-    RequiresRecreation, ResourceChange, ResourceChangeDetail, Stack, Tag,
+    ChangeAction, ChangeSetStatus, EvaluationType, ExecutionStatus, Parameter, RequiresRecreation,
+    ResourceChange, ResourceChangeDetail, Stack,
 };
 use cdkd_core::release::Deployed;
+use cdkd_http::stacks::{ChangeSetKind, StackSettings};
 use serde_json::Value;
 
-use super::stack::{PAUSE, capabilities};
+use super::stack::PAUSE;
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
-/// What a stack has besides its template.
-#[derive(Clone)]
-pub(super) struct Settings {
-    pub parameters: Vec<Parameter>,
-    pub tags: Option<Vec<Tag>>,
-    /// Without them, the stack keeps its topics.
-    pub topics: Option<Vec<String>>,
+/// Returns the settings with which cdkd has deployed a stack.
+pub(super) fn deployed_settings(deployed: &Deployed) -> StackSettings {
+    let tags =
+        deployed.tags.iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
+    StackSettings {
+        parameters: deployed.parameter_texts().into_iter().map(|(name, value)| (name, Some(value))).collect(),
+        tags: Some(tags.collect()),
+        topics: deployed.notification_arns.clone(),
+    }
 }
 
-impl Settings {
-    /// Returns those with which cdkd has deployed a stack.
-    pub fn of(deployed: &Deployed) -> Self {
-        let parameter =
-            |(name, value)| Parameter::builder().parameter_key(name).parameter_value(value).build();
-        let tags = deployed.tags.iter().filter_map(|(name, value)| Some((name, value.as_str()?)));
-        let tags = tags.map(|(name, value)| Tag::builder().key(name).value(value).build());
-        Self {
-            parameters: deployed.parameter_texts().into_iter().map(parameter).collect(),
-            tags: Some(tags.collect()),
-            topics: Some(deployed.notification_arns.clone()).filter(|topics| !topics.is_empty()),
-        }
-    }
-
-    /// Returns those that a stack has, with the parameters that a template declares.
-    pub fn previous(stack: &Stack, template: &Value) -> Self {
-        let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
-        let declared = names.filter(|name| template["Parameters"].get(name).is_some());
-        let parameter = |name| Parameter::builder().parameter_key(name).use_previous_value(true).build();
-        Self { parameters: declared.map(parameter).collect(), tags: stack.tags.clone(), topics: None }
+/// Returns the settings that a stack has, with the parameters that a template declares.
+pub(super) fn previous_settings(stack: &Stack, template: &Value) -> StackSettings {
+    let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
+    let declared = names.filter(|name| template["Parameters"].get(name).is_some());
+    let tags =
+        stack.tags.clone().map(|tags| tags.into_iter().filter_map(|tag| tag.key.zip(tag.value)).collect());
+    StackSettings {
+        parameters: declared.map(|name| (name.to_owned(), None)).collect(),
+        tags,
+        topics: Vec::new(),
     }
 }
 
@@ -51,17 +44,14 @@ impl ReleasedStack<'_> {
         &self,
         change_set: &str,
         template: &Value,
-        settings: Settings,
+        settings: StackSettings,
     ) -> Result<Vec<ResourceChange>> {
-        let (body, url) = self.body(template).await?;
+        let source = self.source(template).await?;
         let doing = format!("give {self} its template");
-        let create = self.api.create_change_set().stack_name(&self.name).change_set_name(change_set);
-        let create = create.change_set_type(ChangeSetType::Update);
-        let create = create.set_template_body(body).set_template_url(url);
-        let create = create.set_parameters(Some(settings.parameters)).set_tags(settings.tags);
-        let create = create.set_notification_arns(settings.topics);
-        let created = create.set_capabilities(Some(capabilities())).send().await;
-        created.map_err(|error| Error::of_sdk(&error, &doing))?;
+        let created =
+            self.driver().create_change_set(change_set, ChangeSetKind::Update, source, &settings).await;
+        created.map_err(|failure| Error::of_failure(failure, &doing))?;
+
         let changes = self.changes(change_set, &doing).await?;
         changes.map_err(|reason| refused(format!("CloudFormation cannot {doing}: {reason}")))
     }
@@ -102,8 +92,8 @@ impl ReleasedStack<'_> {
     }
 
     pub(super) async fn discard(&self, change_set: &str) -> Result<()> {
-        let deleted = self.api.delete_change_set().stack_name(&self.name).change_set_name(change_set).send();
-        deleted.await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("describe {self}")))
+        let deleted = self.driver().delete_change_set(change_set).await;
+        deleted.map_err(|failure| Error::of_failure(failure, &format!("describe {self}")))
     }
 }
 

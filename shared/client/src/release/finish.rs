@@ -3,10 +3,11 @@
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::release;
 use cdkd_core::release::{Deployed, InlinePolicy};
+use cdkd_http::stacks::{StackSettings, UpdateOptions};
 use serde_json::{Value, json};
 
-use super::change_sets::{Settings, change_set_name, refuse_replacements};
-use super::stack::{capabilities, status};
+use super::change_sets::{change_set_name, deployed_settings, previous_settings, refuse_replacements};
+use super::stack::status;
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
@@ -49,7 +50,7 @@ impl ReleasedStack<'_> {
         // If an update has failed, CloudFormation has some of the policies already.
         let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
         let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
-        self.send_update(&template, Settings::of(&deployed), policies).await
+        self.send_update(&template, deployed_settings(&deployed), policies).await
     }
 
     /// Continues if the last update has failed.
@@ -58,13 +59,13 @@ impl ReleasedStack<'_> {
         else {
             return self.delete_copies(template).await;
         };
-        self.send_update(template, Settings::previous(&found, template), &[]).await
+        self.send_update(template, previous_settings(&found, template), &[]).await
     }
 
     async fn send_update(
         &self,
         template: &Value,
-        settings: Settings,
+        settings: StackSettings,
         policies: &[InlinePolicy],
     ) -> Result<()> {
         let change_set = &change_set_name();
@@ -76,24 +77,17 @@ impl ReleasedStack<'_> {
 
         // A change set cannot know the values of new resources, and takes no stack policy. All that leaves is retained, or is a
         // placeholder of cdkd.
-        let (body, url) = self.body(template).await?;
-        let update = self
-            .api
-            .update_stack()
-            .stack_name(&self.name)
-            .set_template_body(body)
-            .set_template_url(url)
-            .set_parameters(Some(settings.parameters))
-            .set_tags(settings.tags)
-            .set_notification_arns(settings.topics)
-            .set_capabilities(Some(capabilities()))
-            .stack_policy_during_update_body(stack_policy::NO_REPLACEMENT)
+        let options = UpdateOptions {
+            policy_during_update: Some(stack_policy::NO_REPLACEMENT),
             // A rollback would delete what the update has created. Among this are policies that have taken the places of others.
-            .disable_rollback(true);
+            disables_rollback: true,
+            ..UpdateOptions::default()
+        };
+        let source = self.source(template).await?;
 
         self.set_aside(policies).await?;
-        let executed = update.send().await;
-        executed.map_err(|error| Error::of_sdk(&error, &format!("give {self} its template")))?;
+        let executed = self.driver().update(source, &settings, options).await;
+        executed.map_err(|failure| Error::of_failure(failure, &format!("give {self} its template")))?;
         let found = self.wait_until_idle().await?;
         let reached = found.as_ref().map(status).unwrap_or_default();
         self.delete_copies(template).await?;

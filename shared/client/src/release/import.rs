@@ -1,16 +1,15 @@
 //! Lets CloudFormation import resources, and give them up again.
 
-use aws_sdk_cloudformation::types::{ChangeSetType, ResourceToImport};
 use cdkd_core::assembly::stack_policy::ALLOW_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
 use cdkd_core::release::{Deployed, ImportedResource};
-use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
-use cdkd_http::Failure;
+use cdkd_core::template::for_cloudformation::{is_retained, retained};
+use cdkd_http::stacks::{ChangeSetKind, StackSettings};
 use serde_json::Value;
 
 use super::change_sets::change_set_name;
-use super::stack::{PAUSE, capabilities, is_complete, status};
+use super::stack::{PAUSE, is_complete, status};
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
@@ -18,30 +17,24 @@ impl ReleasedStack<'_> {
     /// Gives the stack a template with resources that exist. Without resources, CloudFormation creates the stack.
     pub(super) async fn import(&self, template: &Value, resources: &[ImportedResource]) -> Result<()> {
         let change_set = &change_set_name();
-        let imported = resources.iter().map(|resource| {
-            ResourceToImport::builder()
-                .resource_type(&resource.type_name)
-                .logical_resource_id(&resource.logical_id)
-                .set_resource_identifier(Some(resource.identifier.clone().into_iter().collect()))
-                .build()
-        });
         let kind = match (resources.is_empty(), proxy::owner(template)) {
-            (false, _) => ChangeSetType::Import,
-            (true, None) => ChangeSetType::Create,
-            (true, Some(_)) => ChangeSetType::Update,
+            (false, _) => ChangeSetKind::Import(resources),
+            (true, None) => ChangeSetKind::Create,
+            (true, Some(_)) => ChangeSetKind::Update,
         };
-        let imported = (!resources.is_empty()).then(|| imported.collect());
         let cannot = |why: &str| refused(format!("CloudFormation cannot import {self}: {why}"));
-        let (body, url) = self.body(template).await?;
-        let create = self.api.create_change_set().stack_name(&self.name).change_set_name(change_set);
-        let create = create.change_set_type(kind).set_resources_to_import(imported);
-        let create =
-            create.set_template_body(body).set_template_url(url).set_capabilities(Some(capabilities()));
-        create.send().await.map_err(|error| cannot(&Failure::of(&error).message))?;
+        let source = self.source(template).await?;
+        let created =
+            self.driver().create_change_set(change_set, kind, source, &StackSettings::default()).await;
+        created.map_err(|failure| cannot(&failure.message))?;
+
         let doing = format!("import {self} into CloudFormation");
         self.changes(change_set, &doing).await?.map_err(|reason| cannot(&reason))?;
-        let execute = self.api.execute_change_set().stack_name(&self.name).change_set_name(change_set);
-        execute.send().await.map_err(|error| Error::of_sdk(&error, &doing))?;
+        self.driver()
+            .execute_change_set(change_set)
+            .await
+            .map_err(|failure| Error::of_failure(failure, &doing))?;
+
         loop {
             let found = self.wait_until_idle().await?;
             match found.as_ref() {
@@ -78,16 +71,18 @@ impl ReleasedStack<'_> {
         self.set_policy(ALLOW_ALL).await?;
         let of_proxy =
             Remains::from_template(&template).add_to(Proxy::from_template(&template).template(prefix));
-        let (body, url) = self.body(&of_proxy).await?;
-        let update = self.api.update_stack().stack_name(&self.name).set_capabilities(Some(capabilities()));
-        let update = update.set_template_body(body).set_template_url(url);
-        update.send().await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
-        self.wait_until_idle().await?;
+        self.update_and_wait(&of_proxy).await?;
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());
         }
         let reasons = self.reasons().await;
         Err(refused(format!("CloudFormation could not make a proxy stack of {self} again: {reasons}")))
+    }
+
+    async fn update_and_wait(&self, template: &Value) -> Result<()> {
+        let sent = self.driver().update_template(self.source(template).await?).await;
+        sent.map_err(|failure| Error::of_failure(failure, &format!("update the stack {self}")))?;
+        self.wait_until_idle().await.map(drop)
     }
 
     /// Deletes a single-resource stack without its resource.
@@ -97,11 +92,7 @@ impl ReleasedStack<'_> {
         }
         let template = self.template().await?.unwrap_or_default();
         if !is_retained(&template) {
-            let update = self.api.update_stack().stack_name(&self.name);
-            let update = update.template_body(in_ascii(&retained(&template)));
-            let updated = update.set_capabilities(Some(capabilities())).send().await;
-            updated.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
-            self.wait_until_idle().await?;
+            self.update_and_wait(&retained(&template)).await?;
             if !is_retained(&self.template().await?.unwrap_or_default()) {
                 let reasons = self.reasons().await;
                 let message = format!("CloudFormation could not retain the resource of {self}: {reasons}");

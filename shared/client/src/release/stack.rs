@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use aws_sdk_cloudformation::types::{Capability, Stack, TemplateStage};
+use aws_sdk_cloudformation::types::{Stack, TemplateStage};
+use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
 use cdkd_http::Failure;
+use cdkd_http::stacks::{StackDriver, StackMessage, TemplateSource};
 use cdkd_http::validation::{FailedOperation, explain};
 use serde_json::Value;
 
@@ -15,12 +17,16 @@ use crate::error::{Error, Result};
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 impl ReleasedStack<'_> {
+    pub(super) fn driver(&self) -> StackDriver {
+        StackDriver::new(&self.client.config, &self.region, &self.name)
+    }
+
     /// Returns the stack, or `None` if there is no such stack.
     pub(super) async fn describe(&self) -> Result<Option<Stack>> {
         let found = match self.api.describe_stacks().stack_name(&self.name).send().await {
             Ok(response) => response.stacks.unwrap_or_default().into_iter().next(),
             Err(error) => match Failure::of(&error) {
-                failure if failure.message.contains("does not exist") => None,
+                failure if failure.stack_message() == StackMessage::NoSuchStack => None,
                 failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
             },
         };
@@ -31,7 +37,7 @@ impl ReleasedStack<'_> {
     pub(super) async fn wait_until_idle(&self) -> Result<Option<Stack>> {
         loop {
             let Some(stack) = self.describe().await? else { return Ok(None) };
-            if !status(&stack).ends_with("_IN_PROGRESS") || status(&stack) == "REVIEW_IN_PROGRESS" {
+            if !is_busy(status(&stack)) {
                 return Ok(Some(stack));
             }
             tokio::time::sleep(PAUSE).await;
@@ -51,8 +57,8 @@ impl ReleasedStack<'_> {
 
     /// Deletes the stack. Its resources are retained, or nobody needs them.
     pub(super) async fn delete(&self) -> Result<()> {
-        let deleted = self.api.delete_stack().stack_name(&self.name).send().await;
-        deleted.map_err(|error| Error::of_sdk(&error, &format!("delete the stack {self}")))?;
+        let deleted = self.driver().delete().await;
+        deleted.map_err(|failure| Error::of_failure(failure, &format!("delete the stack {self}")))?;
         match self.wait_until_idle().await? {
             None => Ok(()),
             Some(left) => {
@@ -63,14 +69,13 @@ impl ReleasedStack<'_> {
 
     /// Turns the termination protection on.
     pub(super) async fn protect(&self) -> Result<()> {
-        let protect = self.api.update_termination_protection().stack_name(&self.name);
-        let protected = protect.enable_termination_protection(true).send().await;
-        protected.map(drop).map_err(|error| Error::of_sdk(&error, &format!("protect {self}")))
+        let protected = self.driver().set_termination_protection(true).await;
+        protected.map_err(|failure| Error::of_failure(failure, &format!("protect {self}")))
     }
 
     pub(super) async fn set_policy(&self, policy: &str) -> Result<()> {
-        let set = self.api.set_stack_policy().stack_name(&self.name).stack_policy_body(policy).send();
-        set.await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("set the policy of {self}")))
+        let set = self.driver().set_policy(policy).await;
+        set.map_err(|failure| Error::of_failure(failure, &format!("set the policy of {self}")))
     }
 
     /// Uploads a template, and returns its URL.
@@ -85,12 +90,12 @@ impl ReleasedStack<'_> {
     }
 
     /// Returns a template as a request has it: its text or its URL.
-    pub(super) async fn body(&self, template: &Value) -> Result<(Option<String>, Option<String>)> {
+    pub(super) async fn source(&self, template: &Value) -> Result<TemplateSource> {
         let text = in_ascii(template);
         if text.len() <= LONGEST_BODY {
-            return Ok((Some(text), None));
+            return Ok(TemplateSource::Body(text));
         }
-        Ok((None, Some(self.upload(template).await?)))
+        Ok(TemplateSource::Url(self.upload(template).await?))
     }
 
     /// Returns why the last operation on the stack has failed.
@@ -116,10 +121,6 @@ impl ReleasedStack<'_> {
         let operation = FailedOperation { region: &self.region, stack: &self.name, change_set };
         explain(&self.client.config, operation, reason).await
     }
-}
-
-pub(super) fn capabilities() -> Vec<Capability> {
-    vec![Capability::CapabilityNamedIam, Capability::CapabilityAutoExpand]
 }
 
 pub(super) fn status(stack: &Stack) -> &str {

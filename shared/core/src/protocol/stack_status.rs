@@ -10,6 +10,9 @@ pub const VALIDATION_FAILED: &str = "the validation has failed";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StackMessage {
     NoUpdates,
+    /// Another operation is in progress, which may be an earlier try of the same request.
+    Busy,
+    NoSuchStack,
     /// A statement of the stack policy denies the update, or none allows it.
     DeniedByPolicy,
     /// The update replaces a resource, which CloudFormation does only if it may roll back.
@@ -25,12 +28,19 @@ impl StackMessage {
             ("denied by stack policy", Self::DeniedByPolicy),
             ("not allowed by stack policy", Self::DeniedByPolicy),
             ("Replacement type updates", Self::NeedsRollback),
+            ("_IN_PROGRESS state", Self::Busy),
+            ("does not exist", Self::NoSuchStack),
         ];
         known
             .into_iter()
             .find(|(words, _)| message.contains(words))
             .map_or(Self::Other, |(_, meaning)| meaning)
     }
+}
+
+/// Whether CloudFormation works on a stack with this status. One in review only waits for its change set to be executed.
+pub fn is_busy(status: &str) -> bool {
+    status.ends_with("_IN_PROGRESS") && status != "REVIEW_IN_PROGRESS"
 }
 
 /// Says what the status of the stack means for an operation. `reason` is why it failed.

@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::stack_status::StackMessage;
 use super::stack_status::failure_of;
+use super::stack_status::{StackMessage, is_busy};
 use crate::provider::Status;
 use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 
@@ -50,10 +50,8 @@ impl Stage {
 
     /// Decides from the status of the stack. One that does not exist counts as `DELETE_COMPLETE`.
     pub fn next(&self, status: &str) -> Action {
-        let is_busy = status.ends_with("_IN_PROGRESS") && status != "REVIEW_IN_PROGRESS";
-
         match (self, status) {
-            _ if is_busy => Action::Wait,
+            _ if is_busy(status) => Action::Wait,
             (Self::Changing | Self::Importing, "DELETE_COMPLETE") => Action::CreateChangeSet,
             (Self::Changing | Self::Importing, "REVIEW_IN_PROGRESS") => Action::ExecuteChangeSet,
             (Self::Changing, "IMPORT_COMPLETE") => Action::Update,

@@ -3,6 +3,7 @@
 //! Sources: AWS CloudFormation User Guide, "Resource attribute reference", and API Reference, `CreateStack`, `Stack`.
 
 use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::identifiers;
@@ -102,14 +103,6 @@ pub fn with_condition(mut of_handle: Value, of_condition: &Value, mark: &str) ->
 /// Returns the name of the output with what `Ref` returns.
 fn reference_output(type_name: &ResourceType) -> &'static str {
     if type_name == WAIT_CONDITION { CONDITION } else { REFERENCE }
-}
-
-/// Returns the stack policy under which an update fails instead of replacing a resource.
-pub fn policy_without_replacement() -> Value {
-    json!({ "Statement": [
-        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
-        { "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "*" },
-    ] })
 }
 
 /// Whether nothing has to be deleted of a resource that another tool has made, so that a new one can take its place.
@@ -287,12 +280,23 @@ pub fn undoing(patch: &Value, live: &Value) -> Value {
     patch.as_array().into_iter().flatten().filter(is_needed).cloned().collect()
 }
 
+/// A resource that CloudFormation imports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ImportedResource {
+    pub logical_id: String,
+    pub type_name: String,
+    /// The properties that identify the resource, with their values.
+    pub identifier: IndexMap<String, String>,
+}
+
 /// Returns what tells CloudFormation which resource it shall import. Returns `None` if its identifier is not known.
-pub fn import_of(address: &ResourceAddress, state: &ResourceState) -> Option<Value> {
-    let identifier = identifier_by_name(state)?;
-    Some(json!({
-        "ResourceType": state.type_name(), "LogicalResourceId": id_in_stack(address, state), "ResourceIdentifier": identifier,
-    }))
+pub fn import_of(address: &ResourceAddress, state: &ResourceState) -> Option<ImportedResource> {
+    Some(ImportedResource {
+        logical_id: id_in_stack(address, state),
+        type_name: state.type_name().to_string(),
+        identifier: identifier_by_name(state)?,
+    })
 }
 
 /// Returns the properties that identify a resource, with their values.

@@ -3,8 +3,9 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack".
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use super::single_resource_stack::ImportedResource;
 use super::{Intent, mark, single_resource_stack};
 use crate::error::Result;
 use crate::name::StackName;
@@ -25,8 +26,7 @@ pub fn body(before: &Value, desired: &Value, are_exact: bool) -> Value {
 /// The stack of one call. Its templates have references in the place of secrets.
 pub struct TemporaryStack {
     pub name: String,
-    /// The item of `ResourcesToImport`.
-    pub resource: Value,
+    pub resource: ImportedResource,
     pub old_template: Value,
     pub new_template: Value,
     /// Whether CloudFormation may apply the old template after a failure.
@@ -50,20 +50,16 @@ impl TemporaryStack {
         };
 
         let schema = schema::lookup(&intent.type_name).unwrap_or_default();
-        let values = schema.split_identifier(intent.target());
-        let mut identifier = Map::new();
-        for (name, value) in schema.primary_identifier.iter().zip(values) {
-            // An optional part is empty, which no value of the request may be.
-            if !value.is_empty() {
-                identifier.insert(name.to_string(), json!(value));
-            }
-        }
+        let names = schema.primary_identifier.iter().map(ToString::to_string);
+        let identifier = names.zip(schema.split_identifier(intent.target()).map(str::to_owned)).collect();
 
         Ok(Self {
             name: single_resource_stack::name(stack, &intent.address, mark(&intent.client_token)),
-            resource: json!({
-                "ResourceType": intent.type_name, "LogicalResourceId": logical_id, "ResourceIdentifier": identifier,
-            }),
+            resource: ImportedResource {
+                logical_id: logical_id.to_string(),
+                type_name: intent.type_name.to_string(),
+                identifier,
+            },
             old_template: template(&body["Before"]),
             new_template: template(&body["Desired"]),
             may_roll_back: body["AreExact"] == true,

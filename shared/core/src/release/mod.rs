@@ -23,6 +23,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, PhysicalId, RecordKey};
+pub use crate::provider::single_resource_stack::ImportedResource;
 use crate::provider::single_resource_stack::{
     identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
 };
@@ -46,16 +47,6 @@ const IMPORTED: &str = "cdkd:imported";
 
 /// How many resources CloudFormation imports at once (AWS CloudFormation API Reference, `CreateChangeSet`).
 const MOST_IMPORTED: usize = 200;
-
-/// A resource that CloudFormation imports.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ImportedResource {
-    pub logical_id: String,
-    pub type_name: String,
-    /// The properties that identify the resource, with their values.
-    pub identifier: IndexMap<String, String>,
-}
 
 /// A resource that CloudFormation has in another stack until cdkd has forgotten it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -119,7 +119,7 @@ pub(super) fn evaluate_export_name(
         None => Ok(text),
         Some(reason) => Err(refuse(format!(
             "the export name of output `{name}` must be known before the deploy; it is {reason}"
-        ))),
+        )).hint("cdkd claims the names of exports before it changes anything; make this one of the name of the stack, or leave the export out")),
     }
 }
 

@@ -27,7 +27,7 @@ impl CloudFormation {
         let checks = stacks.map(|(tree, id)| async move {
             let client = &self.client(&tree.region);
             let Some(stack) = &describe(client, id).await? else { return Ok(()) };
-            let update = Update { cloudformation: self, client, run, stack, texts };
+            let update = Update { region: &tree.region, cloudformation: self, client, run, stack, texts };
             if tree.ids.first() == Some(id) {
                 update.check_as_root().await
             } else {

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use aws_sdk_cloudformation::Client;
-use aws_sdk_cloudformation::types::RollbackConfiguration;
 use cdkd_core::assembly::stack_policy;
 use cdkd_core::name::{ExportName, RecordKey, Region};
-use cdkd_core::provider::single_resource_stack::policy_without_replacement;
 use cdkd_core::references::proxy::{Proxy, is_proxy};
 use cdkd_core::references::remains::Remains;
 use cdkd_core::references::scan::Consumer;
@@ -14,11 +11,11 @@ use cdkd_core::run::Run;
 use cdkd_core::state::Record;
 use cdkd_core::template::for_cloudformation::is_retained;
 use cdkd_core::{Code, Error, Result};
+use cdkd_http::stacks::{StackSettings, UpdateOptions};
 use serde_json::Value;
 
-use super::update::capabilities;
-use super::{StackProgress, describe, kept, managed_again, of_sdk, status, template};
-use crate::references::cloudformation::{CloudFormation, TemplateSource};
+use super::{StackProgress, describe, kept, managed_again, status, template};
+use crate::references::cloudformation::CloudFormation;
 
 impl CloudFormation {
     /// Deletes a stack, which retains its resources, also its nested stacks. With `kept_outputs`, with resources that
@@ -61,10 +58,9 @@ impl CloudFormation {
         };
         let remains = Remains::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
         if stack.enable_termination_protection().unwrap_or_default() {
-            let off = client.update_termination_protection().stack_name(stack_id);
-            let off = off.enable_termination_protection(false).send().await;
-            off.map_err(|error| {
-                of_sdk(&error, &format!("disable the termination protection of `{stack_id}`"))
+            let off = self.driver(region, stack_id).set_termination_protection(false).await;
+            off.map_err(|failure| {
+                failure.into_error(&format!("disable the termination protection of `{stack_id}`"))
             })?;
         }
         // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
@@ -100,35 +96,28 @@ impl CloudFormation {
             for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }
-            return self
-                .shrink(&client, run, &key, &remains.add_to(proxy.template(&self.settings.prefix)))
-                .await;
+            return self.shrink(run, &key, &remains.add_to(proxy.template(&self.settings.prefix))).await;
         }
-        let deleted = client.delete_stack().stack_name(stack_id).send().await;
-        deleted.map_err(|error| of_sdk(&error, &format!("delete the stack `{stack_id}`")))?;
+        let deleted = self.driver(region, stack_id).delete().await;
+        deleted.map_err(|failure| failure.into_error(&format!("delete the stack `{stack_id}`")))?;
         Ok(StackProgress::UnderWay)
     }
 
     /// Begins to make a proxy stack of one that retains its resources.
-    async fn shrink(
-        &self,
-        client: &Client,
-        run: &Run,
-        key: &RecordKey,
-        template: &Value,
-    ) -> Result<StackProgress> {
-        let update = client.update_stack().stack_name(key.stack.as_str());
-        let place = run.stack_document(key, "proxy.json");
-        let update = match self.runs.template_source(&place, template).await? {
-            TemplateSource::Body(body) => update.template_body(body),
-            TemplateSource::Url(url) => update.template_url(url),
+    async fn shrink(&self, run: &Run, key: &RecordKey, template: &Value) -> Result<StackProgress> {
+        let source = self.runs.template_source(&run.stack_document(key, "proxy.json"), template).await?;
+        let options = UpdateOptions {
+            policy_during_update: Some(stack_policy::NO_REPLACEMENT),
+            policy: Some(stack_policy::ALLOW_ALL),
+            removes_rollback_triggers: true,
+            ..UpdateOptions::default()
         };
-        let update = update
-            .set_capabilities(Some(capabilities()))
-            .stack_policy_during_update_body(policy_without_replacement().to_string())
-            .stack_policy_body(stack_policy::ALLOW_ALL);
-        let sent = update.rollback_configuration(RollbackConfiguration::builder().build()).send().await;
-        sent.map_err(|error| of_sdk(&error, &format!("make a proxy stack of {key}")))?;
+
+        let sent = self
+            .driver(&key.region, key.stack.as_str())
+            .update(source, &StackSettings::default(), options)
+            .await;
+        sent.map_err(|failure| failure.into_error(&format!("make a proxy stack of {key}")))?;
         Ok(StackProgress::UnderWay)
     }
 }

@@ -32,6 +32,7 @@ use cdkd_core::template::for_cloudformation::{StackProtection, macros, pins, pro
 use cdkd_core::template::yaml;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
+use cdkd_http::stacks::StackDriver;
 use futures::future::LocalBoxFuture;
 use serde_json::{Map, Value, json};
 
@@ -50,6 +51,15 @@ pub(super) const HIDDEN: &str = "****";
 impl CloudFormation {
     fn client(&self, region: &Region) -> Client {
         Client::new(&clients::retrying(&self.aws.config, region))
+    }
+
+    fn driver(&self, region: &Region, stack: &str) -> StackDriver {
+        StackDriver::new(&clients::retrying(&self.aws.config, region), region, stack)
+    }
+
+    async fn set_policy(&self, region: &Region, stack_id: &str, policy: &str) -> Result<()> {
+        let set = self.driver(region, stack_id).set_policy(policy).await;
+        set.map_err(|failure| failure.into_error(&format!("set the policy of `{stack_id}`")))
     }
 
     /// Describes a stack with its nested stacks, or returns `None` if there is none of this name.
@@ -337,11 +347,6 @@ async fn policy(client: &Client, stack_id: &str) -> Result<String> {
     let found = client.get_stack_policy().stack_name(stack_id).send().await;
     let found = found.map_err(|error| of_sdk(&error, &format!("read the policy of `{stack_id}`")))?;
     Ok(found.stack_policy_body.unwrap_or_default())
-}
-
-async fn set_policy(client: &Client, stack_id: &str, policy: &str) -> Result<()> {
-    let set = client.set_stack_policy().stack_name(stack_id).stack_policy_body(policy).send().await;
-    set.map(drop).map_err(|error| of_sdk(&error, &format!("set the policy of `{stack_id}`")))
 }
 
 /// Returns the parameters of a stack that come from Parameter Store, each with the value that its resources have.

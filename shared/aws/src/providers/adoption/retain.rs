@@ -23,8 +23,7 @@ use serde_json::Value;
 
 use super::update::Update;
 use super::{
-    StackProgress, describe, kept, managed_again, nested, policy, resources, set_policy, status, template,
-    updated_at,
+    StackProgress, describe, kept, managed_again, nested, policy, resources, status, template, updated_at,
 };
 use crate::references::cloudformation::CloudFormation;
 use crate::settings;
@@ -85,7 +84,14 @@ impl<'r> Retention<'r> {
             }
             let Self { cloudformation, run, survey, .. } = *self;
             texts::restore(&mut template, &survey.texts);
-            let update = Update { cloudformation, client, run, stack: &stack, texts: &survey.texts };
+            let update = Update {
+                region: &tree.region,
+                cloudformation,
+                client,
+                run,
+                stack: &stack,
+                texts: &survey.texts,
+            };
             let of_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
             if self.retain(&update, &template, of_root).await? || self.probe(&update, &template).await? {
                 return Ok(StackProgress::UnderWay);
@@ -95,7 +101,7 @@ impl<'r> Retention<'r> {
             finished.push(stack_id);
         }
         for stack_id in finished {
-            set_policy(client, &stack_id, stack_policy::DENY_ALL).await?;
+            self.cloudformation.set_policy(&tree.region, &stack_id, stack_policy::DENY_ALL).await?;
         }
         Ok(StackProgress::Done)
     }

@@ -8,20 +8,21 @@ use std::time::Duration;
 
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{
-    Capability, ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, Parameter, ResourceAttribute,
-    ResourceChange, ResourceChangeDetail, Stack,
+    ChangeAction, ChangeSetStatus, EvaluationType, Parameter, ResourceAttribute, ResourceChange,
+    ResourceChangeDetail, Stack,
 };
-use cdkd_core::arn::Arn;
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
+use cdkd_core::name::Region;
 use cdkd_core::run::Run;
 use cdkd_core::template::for_cloudformation::{is_no_change, pins, probes, retained, texts};
 use cdkd_core::{Code, Error, Result};
+use cdkd_http::stacks::{ChangeSetKind, StackDriver, StackSettings, TemplateSource, UpdateOptions};
 use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
 
-use super::{IN_FLIGHT, describe, fetched, nested, of_sdk, policy, resources, set_policy, template};
+use super::{IN_FLIGHT, describe, fetched, nested, of_sdk, policy, resources, template};
 use crate::clients::failure::Failure;
-use crate::references::cloudformation::{CloudFormation, TemplateSource};
+use crate::references::cloudformation::CloudFormation;
 use crate::tasks::try_concurrently;
 use crate::{settings, system};
 
@@ -30,6 +31,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// An update of one stack.
 pub(super) struct Update<'u> {
+    pub region: &'u Region,
     pub cloudformation: &'u CloudFormation,
     pub client: &'u Client,
     pub run: &'u Run,
@@ -53,10 +55,6 @@ enum Preview {
     Refused(Refusal),
 }
 
-pub(super) fn capabilities() -> Vec<Capability> {
-    vec![Capability::CapabilityIam, Capability::CapabilityNamedIam, Capability::CapabilityAutoExpand]
-}
-
 impl Update<'_> {
     fn name(&self) -> &str {
         self.stack.stack_name().unwrap_or_default()
@@ -64,6 +62,10 @@ impl Update<'_> {
 
     fn id(&self) -> &str {
         self.stack.stack_id().unwrap_or_default()
+    }
+
+    fn driver(&self) -> StackDriver {
+        self.cloudformation.driver(self.region, self.id())
     }
 
     fn doing(&self) -> String {
@@ -80,8 +82,8 @@ impl Update<'_> {
         if let Preview::Harmless { change_set, is_empty: false } = &first
             && stack_policy::frozen(&policy(self.client, self.id()).await?, template).is_empty()
         {
-            let execute = self.client.execute_change_set().stack_name(self.id()).change_set_name(change_set);
-            return execute.send().await.map(|_| None).map_err(|error| of_sdk(&error, &self.doing()));
+            let begun = self.driver().execute_change_set(change_set).await;
+            return begun.map(|()| None).map_err(|failure| failure.into_error(&self.doing()));
         }
         let (template, preview) = if let Preview::Changes(_) = first {
             let pinned = self.pinned(template);
@@ -143,7 +145,7 @@ impl Update<'_> {
             for (_, id) in nested(&resources(self.client, &id, &of_parent).await?) {
                 let Some(child) = describe(self.client, id).await? else { continue };
                 let template = template(self.client, id).await?;
-                restore_policy(self.client, id, &template).await?;
+                self.restore_policy(id, &template).await?;
                 waiting.push((id.to_owned(), template));
                 children.push(child);
             }
@@ -155,15 +157,12 @@ impl Update<'_> {
 
     /// Unlike a change set, this overrides a stack policy that forbids even new metadata, and lets nothing be replaced.
     async fn update_directly(&self, template: &Value) -> Result<Option<Refusal>> {
-        let update = self.client.update_stack().stack_name(self.id()).set_tags(self.stack.tags.clone());
-        let update = match self.source(template).await? {
-            TemplateSource::Body(body) => update.template_body(body),
-            TemplateSource::Url(url) => update.template_url(url),
-        };
-        let update =
-            update.set_parameters(Some(self.parameters(template))).set_capabilities(Some(capabilities()));
-        let sent = update.stack_policy_during_update_body(ONLY_MODIFY).send().await;
-        sent.map(|_| None).or_else(|error| self.refusal(Failure::of(&error)).map(Some))
+        let options = UpdateOptions { policy_during_update: Some(ONLY_MODIFY), ..UpdateOptions::default() };
+        let sent = self
+            .driver()
+            .update(self.source(template).await?, &self.previous_settings(template), options)
+            .await;
+        sent.map(|_| None).or_else(|failure| self.refusal(failure).map(Some))
     }
 
     /// Fails unless a request was refused because of its template.
@@ -175,9 +174,7 @@ impl Update<'_> {
     }
 
     async fn discard(&self, change_set: &str) -> Result<()> {
-        let deleted =
-            self.client.delete_change_set().stack_name(self.id()).change_set_name(change_set).send();
-        deleted.await.map(drop).map_err(|error| of_sdk(&error, &self.doing()))
+        self.driver().delete_change_set(change_set).await.map_err(|failure| failure.into_error(&self.doing()))
     }
 
     async fn source(&self, template: &Value) -> Result<TemplateSource> {
@@ -185,32 +182,36 @@ impl Update<'_> {
         self.cloudformation.runs.template_source(&key, template).await
     }
 
-    fn parameters(&self, template: &Value) -> Vec<Parameter> {
+    fn previous_settings(&self, template: &Value) -> StackSettings {
         let names = self.stack.parameters().iter().filter_map(Parameter::parameter_key);
         let declared = names.filter(|name| template["Parameters"].get(name).is_some());
-        declared
-            .map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build())
-            .collect()
+        let tags = self
+            .stack
+            .tags
+            .clone()
+            .map(|tags| tags.into_iter().filter_map(|tag| tag.key.zip(tag.value)).collect());
+        StackSettings {
+            parameters: declared.map(|name| (name.to_owned(), None)).collect(),
+            tags,
+            topics: Vec::new(),
+        }
     }
 
     /// Creates a change set, and waits for it.
     async fn preview(&self, template: &Value) -> Result<Preview> {
-        let create =
-            self.client.create_change_set().stack_name(self.id()).change_set_type(ChangeSetType::Update);
-        let create = create.change_set_name(format!("cdkd-adopt-{}", settings::now().as_millis()));
-        let create = match self.source(template).await? {
-            TemplateSource::Body(body) => create.template_body(body),
-            TemplateSource::Url(url) => create.template_url(url),
-        };
-        let create = create.set_parameters(Some(self.parameters(template))).set_tags(self.stack.tags.clone());
-        let created = create.set_capabilities(Some(capabilities())).send().await;
-        let change_set = match created.map_err(|error| Failure::of(&error)) {
-            Ok(created) => created.id.unwrap_or_default(),
+        let name = format!("cdkd-adopt-{}", settings::now().as_millis());
+        let source = self.source(template).await?;
+        let created = self
+            .driver()
+            .create_change_set(&name, ChangeSetKind::Update, source, &self.previous_settings(template))
+            .await;
+        let change_set = match created {
+            Ok(id) => id,
             Err(failure) => return self.refusal(failure).map(Preview::Refused),
         };
         let previewed = match changes(self.client, self.id(), &change_set).await? {
             Ok(previewed) => previewed,
-            Err(Refusal(reason)) => return Ok(Preview::Refused(self.explain(&change_set, reason).await?)),
+            Err(Refusal(reason)) => return Ok(Preview::Refused(self.explain(&change_set, reason).await)),
         };
         let changed: Vec<String> =
             previewed.iter().flat_map(|change| changed_properties(change, template)).collect();
@@ -222,16 +223,10 @@ impl Update<'_> {
         Ok(Preview::Changes(changed))
     }
 
-    async fn explain(&self, change_set: &str, reason: String) -> Result<Refusal> {
-        let Some(region) = Arn::parse(self.id()).and_then(|arn| arn.parsed_region()) else {
-            return Err(Error::new(
-                Code::InvalidInput,
-                format!("the stack id `{}` names no region", self.id()),
-            ));
-        };
-
-        let operation = FailedOperation { region: &region, stack: self.id(), change_set: Some(change_set) };
-        Ok(Refusal(self.cloudformation.aws.own_service_apis().explain(operation, reason).await))
+    async fn explain(&self, change_set: &str, reason: String) -> Refusal {
+        let operation =
+            FailedOperation { region: self.region, stack: self.id(), change_set: Some(change_set) };
+        Refusal(self.cloudformation.aws.own_service_apis().explain(operation, reason).await)
     }
 
     pub fn refused(&self, Refusal(reason): &Refusal) -> Error {
@@ -251,16 +246,18 @@ impl Update<'_> {
             "if they have letters outside ASCII, adopt the stack in the folder of its app; if a value of Parameter Store has changed, deploy the app with `cdk deploy` first",
         )
     }
-}
 
-/// Gives a nested stack the policy of its owner, before it loses the metadata that has this policy.
-async fn restore_policy(client: &Client, stack_id: &str, template: &Value) -> Result<()> {
-    let present = policy(client, stack_id).await?;
-    let of_owner = stack_policy::of_owner(&present, template);
-    if of_owner == present {
-        return Ok(());
+    /// Gives a nested stack the policy of its owner, before it loses the metadata that has this policy.
+    async fn restore_policy(&self, stack_id: &str, template: &Value) -> Result<()> {
+        let present = policy(self.client, stack_id).await?;
+        let of_owner = stack_policy::of_owner(&present, template);
+        if of_owner == present {
+            return Ok(());
+        }
+        self.cloudformation
+            .set_policy(self.region, stack_id, if of_owner.is_empty() { ALLOW_ALL } else { &of_owner })
+            .await
     }
-    set_policy(client, stack_id, if of_owner.is_empty() { ALLOW_ALL } else { &of_owner }).await
 }
 
 /// Waits for a change set, and returns what it would change.

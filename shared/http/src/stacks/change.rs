@@ -1,0 +1,131 @@
+//! What a request gives to a stack, and how that is written in the protocol AWS Query.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::release::ImportedResource;
+
+pub(super) type Form = Vec<(String, String)>;
+
+/// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
+const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
+
+/// A template as a request has it.
+#[derive(Clone, Debug)]
+pub enum TemplateSource {
+    Body(String),
+    Url(String),
+}
+
+/// What a stack has besides its template.
+#[derive(Clone, Debug, Default)]
+pub struct StackSettings {
+    /// A parameter without a value keeps the previous one.
+    pub parameters: BTreeMap<String, Option<String>>,
+    /// Without them, the stack keeps its tags. An empty map removes them.
+    pub tags: Option<BTreeMap<String, String>>,
+    /// Without any, the stack keeps its topics.
+    pub topics: Vec<String>,
+}
+
+/// How an update is carried out.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UpdateOptions<'o> {
+    pub policy_during_update: Option<&'o str>,
+    /// The policy that the stack has afterwards.
+    pub policy: Option<&'o str>,
+    pub disables_rollback: bool,
+    pub removes_rollback_triggers: bool,
+}
+
+/// What becomes of a stack that cannot be created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnFailure {
+    RollBack,
+    Delete,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum ChangeSetKind<'k> {
+    Create,
+    Update,
+    Import(&'k [ImportedResource]),
+    /// It only runs the macros, and is never executed. The validation would find the resources that the real stack has already.
+    Expansion,
+}
+
+pub(super) fn field(name: impl Into<String>, value: impl Into<String>) -> (String, String) {
+    (name.into(), value.into())
+}
+
+pub(super) fn list<S: Into<String>>(name: &str, items: impl IntoIterator<Item = S>) -> Form {
+    items.into_iter().zip(1..).map(|(item, number)| field(format!("{name}.member.{number}"), item)).collect()
+}
+
+impl StackSettings {
+    pub(super) fn form_with(&self, template: TemplateSource) -> Form {
+        let mut form = list("Capabilities", CAPABILITIES);
+        form.push(match template {
+            TemplateSource::Body(body) => field("TemplateBody", body),
+            TemplateSource::Url(url) => field("TemplateURL", url),
+        });
+
+        for ((name, value), number) in self.parameters.iter().zip(1..) {
+            let member = format!("Parameters.member.{number}");
+            form.push(field(format!("{member}.ParameterKey"), name));
+            form.push(match value {
+                Some(value) => field(format!("{member}.ParameterValue"), value),
+                None => field(format!("{member}.UsePreviousValue"), "true"),
+            });
+        }
+
+        if self.tags.as_ref().is_some_and(BTreeMap::is_empty) {
+            form.push(field("Tags", ""));
+        }
+        for ((key, value), number) in self.tags.iter().flatten().zip(1..) {
+            form.push(field(format!("Tags.member.{number}.Key"), key));
+            form.push(field(format!("Tags.member.{number}.Value"), value));
+        }
+
+        form.extend(list("NotificationARNs", &self.topics));
+        form
+    }
+}
+
+impl UpdateOptions<'_> {
+    pub(super) fn form(self) -> Form {
+        let fields = [
+            ("StackPolicyDuringUpdateBody", self.policy_during_update),
+            ("StackPolicyBody", self.policy),
+            ("DisableRollback", self.disables_rollback.then_some("true")),
+            ("RollbackConfiguration.RollbackTriggers", self.removes_rollback_triggers.then_some("")),
+        ];
+        fields.into_iter().filter_map(|(name, value)| Some(field(name, value?))).collect()
+    }
+}
+
+impl ChangeSetKind<'_> {
+    pub(super) fn form(self) -> Form {
+        let kind = |name: &str| field("ChangeSetType", name);
+        let resources = match self {
+            Self::Create => return vec![kind("CREATE")],
+            Self::Update => return vec![kind("UPDATE")],
+            Self::Expansion => return vec![kind("CREATE"), field("DisableValidation", "true")],
+            Self::Import(resources) => resources,
+        };
+
+        let mut form = vec![kind("IMPORT")];
+        for (resource, number) in resources.iter().zip(1..) {
+            let member = format!("ResourcesToImport.member.{number}");
+            form.push(field(format!("{member}.ResourceType"), &resource.type_name));
+            form.push(field(format!("{member}.LogicalResourceId"), &resource.logical_id));
+
+            // An optional part of an identifier is empty, which no value of the request may be.
+            let parts = resource.identifier.iter().filter(|(_, value)| !value.is_empty());
+            for ((key, value), number) in parts.zip(1..) {
+                form.push(field(format!("{member}.ResourceIdentifier.entry.{number}.key"), key));
+                form.push(field(format!("{member}.ResourceIdentifier.entry.{number}.value"), value));
+            }
+        }
+        form
+    }
+}

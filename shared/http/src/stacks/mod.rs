@@ -1,0 +1,187 @@
+//! Sends all requests that change a stack of CloudFormation, for the functions and for the client. Reads go through the SDK where a
+//! program has that anyway.
+//!
+//! Source: AWS CloudFormation API Reference.
+
+mod change;
+
+use std::time::Duration;
+
+use aws_config::SdkConfig;
+use aws_smithy_async::rt::sleep::AsyncSleep as _;
+use aws_types::service_config::ServiceConfigKey;
+use cdkd_core::name::Region;
+pub use cdkd_core::protocol::stack_status::StackMessage;
+use cdkd_core::protocol::stack_status::is_busy;
+use serde_json::Value;
+
+pub use self::change::{ChangeSetKind, OnFailure, StackSettings, TemplateSource, UpdateOptions};
+use self::change::{Form, field, list};
+use crate::Failure;
+
+/// The time between two polls.
+const PAUSE: Duration = Duration::from_millis(500);
+
+impl Failure {
+    /// Says what a refusal of CloudFormation means.
+    pub fn stack_message(&self) -> StackMessage {
+        StackMessage::parse(&self.message)
+    }
+}
+
+/// One stack, by its name or its id. A change only begins an operation.
+#[derive(Clone, Debug)]
+pub struct StackDriver {
+    config: SdkConfig,
+    region: Region,
+    stack: String,
+    role: Option<String>,
+    client_token: Option<String>,
+}
+
+impl StackDriver {
+    pub fn new(config: &SdkConfig, region: &Region, stack: &str) -> Self {
+        // The changes have to go where the SDK sends the reads.
+        let key = ServiceConfigKey::builder()
+            .service_id("CloudFormation")
+            .env("AWS_ENDPOINT_URL")
+            .profile("endpoint_url");
+        let own_endpoint =
+            config.service_config().and_then(|settings| settings.load_config(key.build().ok()?));
+        let config = match own_endpoint.filter(|_| !config.get_origin("endpoint_url").is_client_config()) {
+            Some(endpoint) => config.to_builder().endpoint_url(endpoint).build(),
+            None => config.clone(),
+        };
+
+        Self { config, region: region.clone(), stack: stack.to_owned(), role: None, client_token: None }
+    }
+
+    /// Sets the role with which CloudFormation acts. Without one, a stack keeps the role that it has.
+    #[must_use]
+    pub fn with_role(self, role: Option<String>) -> Self {
+        Self { role, ..self }
+    }
+
+    /// Sets the token by which CloudFormation recognizes a repeated create, update or delete.
+    #[must_use]
+    pub fn with_client_token(self, token: &str) -> Self {
+        Self { client_token: Some(token.to_owned()), ..self }
+    }
+
+    /// Returns the id of the stack.
+    pub async fn create(
+        &self,
+        template: TemplateSource,
+        settings: &StackSettings,
+        on_failure: OnFailure,
+    ) -> Result<String, Failure> {
+        let mut form = settings.form_with(template);
+        form.extend((on_failure == OnFailure::Delete).then(|| field("OnFailure", "DELETE")));
+        self.begin("CreateStack", form).await
+    }
+
+    /// Returns the id of the stack.
+    pub async fn update(
+        &self,
+        template: TemplateSource,
+        settings: &StackSettings,
+        options: UpdateOptions<'_>,
+    ) -> Result<String, Failure> {
+        self.begin("UpdateStack", [settings.form_with(template), options.form()].concat()).await
+    }
+
+    /// Gives a template to a stack without parameters, and leaves all else as it is.
+    pub async fn update_template(&self, template: TemplateSource) -> Result<(), Failure> {
+        self.update(template, &StackSettings::default(), UpdateOptions::default()).await.map(drop)
+    }
+
+    pub async fn delete(&self) -> Result<(), Failure> {
+        self.delete_retaining(None).await
+    }
+
+    /// A resource can be retained only after its delete has failed.
+    pub async fn delete_retaining(&self, logical_id: Option<&str>) -> Result<(), Failure> {
+        self.begin("DeleteStack", list("RetainResources", logical_id)).await.map(drop)
+    }
+
+    pub async fn continue_rollback(&self) -> Result<(), Failure> {
+        self.begin("ContinueUpdateRollback", Form::new()).await.map(drop)
+    }
+
+    /// Returns the id of the change set.
+    pub async fn create_change_set(
+        &self,
+        name: &str,
+        kind: ChangeSetKind<'_>,
+        template: TemplateSource,
+        settings: &StackSettings,
+    ) -> Result<String, Failure> {
+        let mut form = [settings.form_with(template), kind.form()].concat();
+        form.push(field("ChangeSetName", name));
+        form.extend(self.role.iter().map(|role| field("RoleARN", role)));
+
+        let created = self.ask("CreateChangeSet", form).await?;
+        Ok(created["Id"].as_str().unwrap_or(name).to_owned())
+    }
+
+    pub async fn execute_change_set(&self, name: &str) -> Result<(), Failure> {
+        self.ask("ExecuteChangeSet", vec![field("ChangeSetName", name)]).await.map(drop)
+    }
+
+    pub async fn delete_change_set(&self, name: &str) -> Result<(), Failure> {
+        self.ask("DeleteChangeSet", vec![field("ChangeSetName", name)]).await.map(drop)
+    }
+
+    pub async fn set_policy(&self, policy: &str) -> Result<(), Failure> {
+        self.ask("SetStackPolicy", vec![field("StackPolicyBody", policy)]).await.map(drop)
+    }
+
+    pub async fn set_termination_protection(&self, is_on: bool) -> Result<(), Failure> {
+        let form = vec![field("EnableTerminationProtection", is_on.to_string())];
+        self.ask("UpdateTerminationProtection", form).await.map(drop)
+    }
+
+    /// The description is `null` if there is no such stack.
+    pub async fn describe(&self) -> Result<Value, Failure> {
+        match self.ask("DescribeStacks", Form::new()).await {
+            Ok(response) => {
+                response.get("Stacks").map(|stacks| stacks[0].clone()).ok_or_else(Failure::unreadable)
+            }
+            Err(failure) if failure.stack_message() == StackMessage::NoSuchStack => Ok(Value::Null),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Waits until CloudFormation does nothing to the stack, and returns its status. One that does not exist is `DELETE_COMPLETE`.
+    pub async fn wait(&self) -> Result<String, Failure> {
+        loop {
+            let found = self.describe().await?;
+            let status = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+            if !is_busy(status) {
+                return Ok(status.to_owned());
+            }
+
+            if let Some(timer) = self.config.sleep_impl() {
+                timer.sleep(PAUSE).await;
+            }
+        }
+    }
+
+    async fn begin(&self, action: &str, mut form: Form) -> Result<String, Failure> {
+        form.extend(self.role.iter().map(|role| field("RoleARN", role)));
+        form.extend(self.client_token.iter().map(|token| field("ClientRequestToken", token)));
+
+        let begun = self.ask(action, form).await?;
+        Ok(begun["StackId"].as_str().unwrap_or(&self.stack).to_owned())
+    }
+
+    async fn ask(&self, action: &str, form: Form) -> Result<Value, Failure> {
+        let head = [("Action", action), ("Version", "2010-05-15"), ("StackName", &self.stack)];
+        let body =
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(head).extend_pairs(form).finish();
+
+        let response =
+            Box::pin(crate::form(&self.config, &self.region, "cloudformation", body)).await?.xml()?;
+        Ok(response[format!("{action}Result")].clone())
+    }
+}
