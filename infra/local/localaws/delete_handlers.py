@@ -26,8 +26,44 @@ def _take_snapshot(type_name: str, identifier: str, model: Json) -> None:
         rds._create_snapshot_internal(name, instance)
 
 
+def _forget_after(action: str, type_name: str, parameter: str) -> None:
+    """Cloud Control no longer finds a database that RDS has deleted."""
+    from ministack.services import rds
+
+    delete = rds._ACTION_MAP[action]
+
+    def delete_and_forget(parameters: Json) -> Any:
+        answer = delete(parameters)
+        if answer[0] == 200:
+            cloudcontrol._delete_record(type_name, rds._p(parameters, parameter))
+        return answer
+
+    rds._ACTION_MAP[action] = delete_and_forget
+
+
+def _delete_queries(group: str, properties: Json) -> None:
+    """Source: Amazon Athena API Reference, ``DeleteWorkGroup``."""
+    for record in list(cloudcontrol._emulated_service()._resources.values()):
+        if record["TypeName"] == "AWS::Athena::NamedQuery" and record["DesiredState"].get("WorkGroup") == group:
+            if not properties.get("RecursiveDeleteOption"):
+                raise ValueError(f"WorkGroup {group} is not empty")
+            cloudcontrol._delete_record(record["TypeName"], record["Identifier"])
+
+
 def install() -> None:
-    from ministack.services.cloudformation import _stacks, stacks
+    from ministack.services.cloudformation import _stacks, provisioners, stacks
+
+    _forget_after("DeleteDBInstance", "AWS::RDS::DBInstance", "DBInstanceIdentifier")
+    _forget_after("DeleteDBCluster", "AWS::RDS::DBCluster", "DBClusterIdentifier")
+
+    groups = provisioners._RESOURCE_HANDLERS["AWS::Athena::WorkGroup"]
+    delete_group = groups["delete"]
+
+    def delete_with_queries(group: str, properties: Json) -> None:
+        _delete_queries(group, properties)
+        delete_group(group, properties)
+
+    groups["delete"] = delete_with_queries
 
     by_cloud_control, by_stack = cloudcontrol._delete_with_provisioner, stacks._delete_resource
 

@@ -68,6 +68,15 @@ pub(crate) struct StateStorage {
 }
 
 impl Client {
+    /// Returns a client for the region of the state bucket, that bucket, and the key of a record in it.
+    ///
+    /// # Errors
+    /// Fails if cdkd is not installed.
+    pub async fn locate_record(&self, key: &RecordKey) -> Result<(aws_sdk_s3::Client, String, String)> {
+        let StateStorage { s3, bucket, prefix } = self.state_storage().await?;
+        Ok((s3, bucket, key.state(&prefix)))
+    }
+
     /// Returns all deployed stacks, sorted by name and region.
     ///
     /// # Errors

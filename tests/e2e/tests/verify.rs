@@ -133,3 +133,18 @@ fn what_is_wrong_is_told_before_anything_is_made() {
         assert!(!output.status.success() && said.contains(expected), "{said}");
     }
 }
+
+#[test]
+fn the_experiments_pass_and_what_is_left_is_named() {
+    let aws = LocalAws::start(&Options::default()).unwrap();
+    std::fs::create_dir(aws.folder().join("samples")).unwrap();
+    let output = verify(&aws, &["--yes", "--only", "handover,cancel,restore,closed,deletes"]);
+    let report = || std::fs::read_to_string(aws.folder().join("cdkd-verify.md")).unwrap();
+    assert!(output.status.success() && report().matches(": passed").count() == 6, "{}", report());
+
+    let template = json!({ "Resources": { "Queue": { "Type": "AWS::SQS::Queue" } } }).to_string();
+    let request = [("StackName", "Left-over"), ("TemplateBody", &template)];
+    aws.api().query(cdkd_test_support::Query::CloudFormation, "CreateStack", &request).unwrap();
+    let output = verify(&aws, &["--yes", "--only", "restore", "--stack-prefix", "Left"]);
+    assert!(!output.status.success() && report().contains("the stack Left-over"), "{}", report());
+}

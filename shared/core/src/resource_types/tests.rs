@@ -142,8 +142,6 @@ const ALLOWED: &[(&str, &str)] = &[
     // These write templates for CloudFormation.
     ("shared/core/src/template/for_cloudformation/probes.rs", "AWS::SecretsManager::Secret"),
     ("shared/core/src/template/macros/mod.rs", "Custom::Application"),
-    ("shared/client/src/command/verify/literals.rs", "AWS::CloudFormation::WaitConditionHandle"),
-    ("shared/client/src/command/verify/literals.rs", "AWS::SQS::Queue"),
 ];
 
 #[test]

@@ -4,32 +4,41 @@
 //! The names of all stacks and exports begin with a prefix, so nothing meets what the account has.
 
 mod compare;
-mod literals;
+mod experiments;
+mod leftovers;
 mod report;
 mod run;
 mod samples;
 mod scenarios;
 mod secret;
+mod workbench;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
 use clap::Args;
 use signal_hook::consts::TERM_SIGNALS;
 
-use self::literals::Literals;
+use self::experiments::Experiment;
+use self::leftovers::Inventory;
 use self::report::{Report, Row};
 use self::run::ScenarioRun;
 use self::scenarios::{SCENARIOS, SLOW, Scenario};
+use self::workbench::Workbench;
 use crate::account::connect;
 use crate::config::Config;
 use crate::settings::write;
 use crate::terminal::Terminal;
+
+/// An estimate for the four runs of a scenario.
+const MINUTES_PER_SCENARIO: usize = 3;
 
 const OFFER_OF_SLOW: &str = "`--only slow` tries containers, a load balancer, CloudFront and a database, and says first what they cost.";
 
@@ -85,6 +94,7 @@ impl Verify {
         let mut report = Report::new(&client, &installation);
         write(&self.report, &report.markdown())?;
         let interrupted = &catch_signals();
+        let inventory = Inventory::default();
         let mut add = |row: Row| {
             row.in_words().lines().for_each(|line| terminal.row(line));
             report.rows.push(row);
@@ -93,24 +103,41 @@ impl Verify {
             let client = &client;
             let samples = &samples;
             let prefix = &self.stack_prefix;
-            let mut run =
-                ScenarioRun { client, scenario, samples, prefix, interrupted, seconds: BTreeMap::new() };
+            let mut run = ScenarioRun {
+                client,
+                scenario,
+                samples,
+                prefix,
+                interrupted,
+                inventory: &inventory,
+                seconds: BTreeMap::new(),
+                modelled: None,
+            };
             // Whatever happens, nothing may be left.
             let errors = [Box::pin(run.all()).await.err(), run.clean_up().await.err()];
-            add(Row::new(scenario.name, run.seconds, errors));
+            add(Row::new(scenario.name, run.seconds, errors).with_model(run.modelled));
         }
-        if self.is_wanted(literals::NAME) && !interrupted.load(Ordering::Relaxed) {
-            let mut run = Literals::new(&client, &self.stack_prefix);
-            add(Row::new(
-                literals::NAME,
-                BTreeMap::new(),
-                [run.play().await.err(), run.clean_up().await.err()],
-            ));
+
+        for experiment in self.experiments().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
+            let key = RecordKey::parse(&experiment.stack(&self.stack_prefix), client.region.as_str())?;
+            let mut bench = Workbench { client: &client, key, inventory: &inventory, created: Vec::new() };
+
+            let began = Instant::now();
+            let errors = [Box::pin(experiment.play(&mut bench)).await.err(), bench.clean_up().await.err()];
+            add(Row::new(experiment.name(), [("total", began.elapsed().as_secs_f32())].into(), errors));
         }
+
+        let left = inventory.search(&client, &self.stack_prefix).await;
+        add(Row::new("leftovers", BTreeMap::new(), [left.err(), None]));
+
         report.was_interrupted = interrupted.load(Ordering::Relaxed);
         write(&self.report, &report.markdown())?;
         terminal.print(&if config.json { report.json() } else { report.summary(&self.report) });
         Ok(if report.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+
+    fn experiments(&self) -> impl Iterator<Item = Experiment> {
+        Experiment::ALL.into_iter().filter(|experiment| self.is_wanted(experiment.name()))
     }
 
     fn is_wanted(&self, name: &str) -> bool {
@@ -121,7 +148,11 @@ impl Verify {
         if config.print {
             return Err(Error::of(Code::InvalidInput, "`verify` has no equivalent commands to print"));
         }
-        let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).chain([literals::NAME]).collect();
+        let names: Vec<_> = SCENARIOS
+            .iter()
+            .map(|scenario| scenario.name)
+            .chain(Experiment::ALL.map(Experiment::name))
+            .collect();
         if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
             let error = Error::of(Code::InvalidInput, format!("there is no scenario `{unknown}`"));
             return Err(error.hint(format!("there are {}", names.join(", "))));
@@ -133,7 +164,7 @@ impl Verify {
     async fn check_names(&self, client: &Client, scenarios: &[&Scenario]) -> Result<()> {
         let mut names: Vec<String> =
             scenarios.iter().flat_map(|scenario| scenario.stacks(&self.stack_prefix)).collect();
-        names.extend(literals::stacks(&self.stack_prefix));
+        names.extend(self.experiments().map(|experiment| experiment.stack(&self.stack_prefix)));
         let deployed = client.stacks().await?;
         names.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
         if names.is_empty() {
@@ -153,7 +184,11 @@ impl Verify {
             .iter()
             .map(|scenario| Ok((scenario.name, scenario.resources(samples)?, scenario.about)))
             .collect::<Result<Vec<_>>>()?;
-        apps.extend(self.is_wanted(literals::NAME).then_some((literals::NAME, 2, literals::ABOUT)));
+        apps.extend(
+            self.experiments()
+                .map(|experiment| (experiment.name(), experiment.resources(), experiment.about())),
+        );
+        let minutes = MINUTES_PER_SCENARIO * apps.len();
         let lines: Vec<String> = apps
             .iter()
             .map(|(name, count, about)| format!("  {name:12} {count:3} resources: {about}"))
@@ -161,7 +196,7 @@ impl Verify {
         let slow = if self.is_wanted(SLOW) { COST_OF_SLOW } else { OFFER_OF_SLOW };
         Ok(format!(
             "This deploys sample apps to account {account}, region {region}, and destroys them again:\n\n{}\n\nThe names of the stacks \
-             begin with `{prefix}`. The resources exist for some minutes each. They cost a few cents: most is free below some thousand \
+             begin with `{prefix}`. It takes an estimated {minutes} minutes, and costs a few cents: most is free below some thousand \
              calls, and the VPC endpoint of `shop` costs 0.02 USD per hour. Log groups that functions create stay, as they do with \
              CloudFormation, and assets stay until `cdkdctl gc`.\n\n{slow}",
             lines.join("\n")

@@ -11,12 +11,14 @@ use serde_json::json;
 use crate::show::person;
 
 /// The steps of a scenario that are timed, in their order.
-const STEPS: [&str; 4] = ["deploy", "unchanged", "change", "destroy"];
+const STEPS: [&str; 5] = ["deploy", "unchanged", "change", "destroy", "total"];
 
 #[derive(Serialize)]
 pub struct Row {
     scenario: &'static str,
     seconds: BTreeMap<&'static str, f32>,
+    #[serde(rename = "modelledSeconds", skip_serializing_if = "Option::is_none")]
+    modelled: Option<u64>,
     errors: Vec<String>,
 }
 
@@ -29,16 +31,24 @@ impl Row {
         Self {
             scenario,
             seconds,
+            modelled: None,
             errors: errors.into_iter().flatten().map(|error| error.to_string()).collect(),
         }
+    }
+
+    pub fn with_model(self, modelled: Option<u64>) -> Self {
+        Self { modelled, ..self }
     }
 
     pub fn in_words(&self) -> String {
         let steps =
             STEPS.iter().filter_map(|step| Some(format!(", {step} {:.1} s", self.seconds.get(step)?)));
         let errors = self.errors.iter().flat_map(|error| error.lines()).map(|line| format!("\n    {line}"));
+        let model = self.modelled.map(|seconds| {
+            format!("\n    modelled: deploy {seconds} s, for the creates of its slowest stack")
+        });
         let outcome = if self.errors.is_empty() { "passed" } else { "failed" };
-        format!("{}: {outcome}{}", self.scenario, steps.chain(errors).collect::<String>())
+        format!("{}: {outcome}{}", self.scenario, steps.chain(model).chain(errors).collect::<String>())
     }
 }
 

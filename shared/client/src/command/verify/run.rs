@@ -8,8 +8,12 @@ use std::time::{Duration, Instant};
 use cdkd_archive::Archive;
 use cdkd_client::{Client, Error, Machine, Outcome, Result};
 use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+use cdkd_core::stack_plan::typical_seconds;
+use cdkd_core::state::Record;
 use serde_json::{Value, json};
 
+use super::leftovers::Inventory;
 use super::scenarios::{Course, Scenario};
 use super::{compare, secret};
 use crate::follow::now;
@@ -28,7 +32,10 @@ pub struct ScenarioRun<'p> {
     pub samples: &'p Path,
     pub prefix: &'p str,
     pub interrupted: &'p AtomicBool,
+    pub inventory: &'p Inventory,
     pub seconds: BTreeMap<&'static str, f32>,
+    /// How many seconds the creates of the slowest stack take, by the durations with which cdkd orders them.
+    pub modelled: Option<u64>,
 }
 
 impl ScenarioRun<'_> {
@@ -42,6 +49,12 @@ impl ScenarioRun<'_> {
                 self.expect("deploy", "deployed", &app).await?;
             }
         }
+        for stack in self.scenario.stacks(self.prefix) {
+            let record = self.client.record(&RecordKey::parse(&stack, self.client.region.as_str())?).await?;
+            self.modelled = self.modelled.max(longest_chain(&record));
+            self.inventory.note(self.client, &stack).await;
+        }
+
         self.expect("unchanged", "unchanged", &app).await?;
         let changed = self.upload(true).await?;
         self.expect("change", "deployed", &changed).await?;
@@ -195,8 +208,12 @@ impl ScenarioRun<'_> {
     }
 
     pub async fn clean_up(&mut self) -> Result<()> {
-        let began = Instant::now();
         let stacks = self.scenario.stacks(self.prefix);
+        for stack in &stacks {
+            self.inventory.note(self.client, stack).await;
+        }
+
+        let began = Instant::now();
         let outcome = self.execute(Machine::Destroy, &json!({ "stacks": stacks })).await?;
         self.seconds.insert("destroy", began.elapsed().as_secs_f32());
         match outcome.output() {
@@ -210,6 +227,18 @@ impl ScenarioRun<'_> {
             }),
         }
     }
+}
+
+/// Returns the seconds of the longest chain of creates. Each round finds the chains that have one more resource.
+fn longest_chain(record: &Record) -> Option<u64> {
+    let mut ends = BTreeMap::new();
+    for _ in 0..record.len() {
+        for (address, state) in record.resource_states() {
+            let start = state.depends_on().filter_map(|need| ends.get(need).copied()).max().unwrap_or(0);
+            ends.insert(address, start + typical_seconds(state.type_name()));
+        }
+    }
+    ends.into_values().max()
 }
 
 /// Gives the exports of templates other names, also where the templates import them. Export names are unique in an

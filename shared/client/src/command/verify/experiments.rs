@@ -1,0 +1,165 @@
+//! Scenarios that each settle one question about AWS, with a small template in the place of a sample app.
+
+use cdkd_client::{Error, Machine, Result};
+use cdkd_core::Code;
+use cdkd_http::Failure;
+use serde_json::{Value, json};
+
+use super::workbench::{PAUSE, Workbench, expect, expect_error};
+
+/// For each experiment its `template`, and the resources that it gets `later`.
+const TEMPLATES: &str = include_str!("experiments.json");
+
+#[derive(Clone, Copy)]
+pub enum Experiment {
+    Literals,
+    Handover,
+    Cancel,
+    Restore,
+    Closed,
+    Deletes,
+}
+
+impl Experiment {
+    pub const ALL: [Self; 6] =
+        [Self::Literals, Self::Handover, Self::Cancel, Self::Restore, Self::Closed, Self::Deletes];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Literals => "literals",
+            Self::Handover => "handover",
+            Self::Cancel => "cancel",
+            Self::Restore => "restore",
+            Self::Closed => "closed",
+            Self::Deletes => "deletes",
+        }
+    }
+
+    pub const fn about(self) -> &'static str {
+        match self {
+            Self::Literals => "the assumption that CloudFormation lets an export in use become a literal",
+            Self::Handover => "a custom resource is adopted, updated and released without a second create",
+            Self::Cancel => "a hanging deploy is cancelled and undone",
+            Self::Restore => "the state record of this sample is deleted and restored",
+            Self::Closed => "a closed security group stays closed through an undo",
+            Self::Deletes => "the assumption that a temporary stack gives a delete its options",
+        }
+    }
+
+    pub fn stack(self, prefix: &str) -> String {
+        format!("{prefix}-{}", self.name())
+    }
+
+    pub fn resources(self) -> usize {
+        self.changed()["Resources"].as_object().map_or(0, serde_json::Map::len)
+    }
+
+    fn part(self, name: &str) -> Value {
+        TEMPLATES.parse::<Value>().unwrap_or_default()[self.name()][name].take()
+    }
+
+    fn changed(self) -> Value {
+        let mut template = self.part("template");
+        for (logical_id, resource) in self.part("later").as_object().into_iter().flatten() {
+            template["Resources"][logical_id] = resource.clone();
+        }
+        template
+    }
+
+    pub async fn play(self, bench: &mut Workbench<'_>) -> Result<()> {
+        let template = self.part("template");
+        if matches!(self, Self::Literals | Self::Handover) {
+            bench.create_in_cloudformation(bench.name(), &template).await?;
+        } else {
+            bench.deploy(&template).await?;
+        }
+
+        match self {
+            Self::Literals => adopt_producer(bench, &self.part("later")).await,
+            Self::Handover => Box::pin(adopt_and_release(bench, template)).await,
+            Self::Cancel => cancel(bench, &self.changed()).await,
+            Self::Restore => restore(bench, &template).await,
+            Self::Closed => undo_outbound_rule(bench, &self.changed()).await,
+            Self::Deletes => delete_with_option(bench).await,
+        }
+    }
+}
+
+/// An adoption needs this to leave a proxy stack, and no document of AWS promises it.
+async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Result<()> {
+    // A proxy stack holds its imports in the same way.
+    let consumer = json!({ "Resources": placeholder, "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } } });
+    bench.create_in_cloudformation(format!("{}-Consumer", bench.name()), &consumer).await?;
+
+    bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
+    expect_error(bench.run(Machine::Destroy, json!({})).await, Code::StackHasActiveImportsError)
+}
+
+/// Each call of the handler returns another value.
+async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result<()> {
+    let Workbench { client, key, .. } = bench;
+    bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
+    let adopted = bench.model("Setting").await?["Value"].take();
+
+    template["Resources"]["Custom"]["Properties"]["Round"] = json!("2");
+    bench.deploy(&template).await?;
+    let updated = bench.model("Setting").await?["Value"].take();
+    expect(updated != adopted, "the update has not passed on the new value of the handler")?;
+
+    let plans = client.plan_release(key).await?;
+    client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
+    bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
+    client.finish_release(key, &[]).await?;
+
+    bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
+    expect(bench.model("Setting").await?["Value"] == updated, "the release has called the handler")
+}
+
+async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
+    let client = bench.client;
+    let execution = bench.start_deploy(hanging).await?;
+    let is_as_before = async || bench.model("Setting").await.is_ok_and(|model| model["Value"] == "before");
+    while is_as_before().await && matches!(client.poll(&execution).await, Ok(None)) {
+        tokio::time::sleep(PAUSE).await;
+    }
+
+    // Without the cancel, the wait condition ends the run after its time limit.
+    let cancelled = client.cancel(&execution).await;
+    let outcome = client.follow(&execution).await?.output();
+    cancelled.and(expect_error(outcome, Code::Cancelled))?;
+    expect(is_as_before().await, "the cancel has not undone the update")
+}
+
+async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
+    let (s3, bucket, key) = bench.client.locate_record(&bench.key).await?;
+    let versioning = s3.head_object().bucket(&bucket).key(&key).send().await;
+    let has_versions = versioning.is_ok_and(|found| found.version_id().is_some_and(|id| id != "null"));
+    expect(has_versions, "the state bucket shows no versions, so a record could not be restored")?;
+
+    let deleted = s3.delete_object().bucket(bucket).key(key).send().await;
+    deleted.map_err(|error| Error::of(Code::AccessDenied, Failure::of(&error).message))?;
+
+    let without_record = bench.deploy(template).await;
+    let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });
+    bench.client.invoke("cdkd-save-state", &request).await?;
+    expect(without_record.is_err(), "a stack without its record was deployed as a new one")?;
+    expect(
+        bench.deploy(template).await?["outcome"] == "unchanged",
+        "the restored record differs from the app",
+    )
+}
+
+async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
+    let before = bench.model("Closed").await?["SecurityGroupEgress"].take();
+    expect(!before.to_string().contains("0.0.0.0/0"), "a group with an outbound rule allows all traffic")?;
+
+    expect_error(bench.deploy(failing).await, Code::ProvisioningFailed)?;
+    let after = bench.model("Closed").await?["SecurityGroupEgress"].take();
+    expect(after == before, &format!("the group has these outbound rules after the undo: {after}"))
+}
+
+/// Athena deletes a group with a query only if it gets the option.
+async fn delete_with_option(bench: &Workbench<'_>) -> Result<()> {
+    let warnings = bench.run(Machine::Destroy, json!({})).await?["warnings"].to_string();
+    expect(!warnings.contains("RecursiveDeleteOption"), &warnings)
+}

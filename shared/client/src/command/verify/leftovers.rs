@@ -1,0 +1,86 @@
+//! Asks AWS at the end what is left of the scenarios: their resources, stacks of CloudFormation, and snapshots of databases.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use aws_sdk_cloudformation::types::StackStatus;
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
+use cdkd_core::provider::identifiers;
+use cdkd_core::schema;
+use cdkd_http::Failure;
+use serde_json::Value;
+
+use super::compare;
+use super::workbench::expect;
+
+/// The resources that the scenarios have had.
+#[derive(Default)]
+pub struct Inventory(RefCell<BTreeSet<(ResourceType, PhysicalId)>>);
+
+impl Inventory {
+    /// Notes the resources of a stack, if it has a record.
+    pub async fn note(&self, client: &Client, stack: &str) {
+        let Ok(key) = RecordKey::parse(stack, client.region.as_str()) else { return };
+        let Ok(record) = client.record(&key).await else { return };
+
+        let states = record.resource_states().chain(record.pending_resources());
+        let readable = states.filter(|(_, state)| !schema::is_custom(state.type_name()));
+        self.0.borrow_mut().extend(readable.flat_map(|(_, state)| identifiers(state)));
+    }
+
+    pub async fn search(self, client: &Client, prefix: &str) -> Result<()> {
+        let resources = self.0.into_inner();
+        let mut left = stacks(client, prefix).await?;
+
+        for (type_name, identifier) in &resources {
+            // AWS has many ways to say that a resource or its parent is gone.
+            if let Ok(Some(_)) = compare::read(client, type_name, identifier).await {
+                left.push(format!("{identifier} ({type_name})"));
+            }
+            if type_name.ends_with("::DBInstance") {
+                left.extend(snapshots(client, identifier).await?);
+            }
+        }
+        expect(left.is_empty(), &format!("these still exist, and may cost money:\n  {}", left.join("\n  ")))
+    }
+}
+
+fn not_read(failure: Failure) -> Error {
+    Error::of(Code::NotRead, failure.message)
+}
+
+/// The names of single-resource stacks and of temporary ones contain that of their app's stack.
+async fn stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
+    let pages = aws_sdk_cloudformation::Client::new(client.config()).list_stacks().into_paginator();
+    let mut all = pages.items().send().try_collect().await.map_err(|error| not_read(Failure::of(&error)))?;
+    all.retain(|stack| {
+        !matches!(stack.stack_status(), Some(StackStatus::DeleteComplete | StackStatus::DeleteInProgress))
+    });
+
+    let is_own = |name: &String| name.trim_start_matches("cdkd-resource-").starts_with(&format!("{prefix}-"));
+    Ok(all
+        .into_iter()
+        .filter_map(|stack| stack.stack_name)
+        .filter(is_own)
+        .map(|name| format!("the stack {name}"))
+        .collect())
+}
+
+async fn snapshots(client: &Client, database: &str) -> Result<Vec<String>> {
+    let form = format!(
+        "Action=DescribeDBSnapshots&Version=2014-10-31&SnapshotType=manual&DBInstanceIdentifier={database}"
+    );
+    let response = cdkd_http::form(client.config(), &client.region, "rds", form)
+        .await
+        .and_then(|response| response.xml());
+
+    let found =
+        response.map_err(not_read)?.pointer("/DescribeDBSnapshotsResult/DBSnapshots/DBSnapshot").cloned();
+    let all = match found {
+        Some(Value::Array(several)) => several,
+        one => Vec::from_iter(one),
+    };
+    Ok(all.iter().map(|snapshot| format!("the snapshot {}", snapshot["DBSnapshotIdentifier"])).collect())
+}

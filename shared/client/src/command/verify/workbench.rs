@@ -1,0 +1,123 @@
+//! Deploys the single templates of an [experiment](super::experiments), with cdkd or with CloudFormation, and removes them again.
+
+use std::time::Duration;
+
+use cdkd_archive::Archive;
+use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+use cdkd_http::Failure;
+use cdkd_http::stacks::{OnFailure, StackDriver, StackSettings, TemplateSource};
+use serde_json::{Value, json};
+
+use super::compare;
+use super::leftovers::Inventory;
+
+pub const PAUSE: Duration = Duration::from_millis(500);
+
+pub struct Workbench<'w> {
+    pub client: &'w Client,
+    /// The stack that cdkd gets.
+    pub key: RecordKey,
+    pub inventory: &'w Inventory,
+    /// The stacks that CloudFormation has created.
+    pub created: Vec<String>,
+}
+
+pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
+    if holds { Ok(()) } else { Err(Error::of(Code::Unexpected, otherwise)) }
+}
+
+pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
+    match outcome {
+        Err(error) if error.is(code) => Ok(()),
+        other => {
+            other.and(expect(false, &format!("a run has succeeded that should fail with `{}`", code.name())))
+        }
+    }
+}
+
+fn failed(failure: Failure) -> Error {
+    Error::of(Code::CloudFormation, failure.message)
+}
+
+impl Workbench<'_> {
+    pub fn name(&self) -> String {
+        self.key.stack.to_string()
+    }
+
+    /// Returns the execution.
+    pub async fn start_deploy(&self, template: &Value) -> Result<String> {
+        let stack = json!({
+            "type": "aws:cloudformation:stack", "environment": "aws://unknown-account/unknown-region",
+            "properties": { "templateFile": "template.json" },
+        });
+        let manifest = json!({ "version": "36.0.0", "artifacts": { self.name(): stack } });
+        let archive = Archive::default()
+            .file("manifest.json", manifest.to_string().into_bytes())
+            .file("template.json", template.to_string().into_bytes());
+
+        let zip = archive.zip(6).map_err(|error| Error::of(Code::Unexpected, error.to_string()))?;
+        self.client.start(Machine::Deploy, &json!({ "assembly": self.client.upload_zip(zip).await? })).await
+    }
+
+    pub async fn deploy(&self, template: &Value) -> Result<Value> {
+        let outcome = self.client.follow(&self.start_deploy(template).await?).await?;
+        self.inventory.note(self.client, &self.name()).await;
+        outcome.output()
+    }
+
+    /// Runs a state machine for the stack.
+    pub async fn run(&self, machine: Machine, mut input: Value) -> Result<Value> {
+        input["stacks"] = json!([self.name()]);
+        self.client.follow(&self.client.start(machine, &input).await?).await?.output()
+    }
+
+    /// Returns what AWS has for a resource on record.
+    pub async fn model(&self, logical_id: &str) -> Result<Value> {
+        let state = self.client.record(&self.key).await?.resource(logical_id);
+        let state =
+            state.ok_or_else(|| Error::of(Code::Unexpected, format!("`{logical_id}` is not on record")))?;
+        Ok(compare::read(self.client, state.type_name(), state.id()).await?.unwrap_or_default())
+    }
+
+    pub async fn create_in_cloudformation(&mut self, name: String, template: &Value) -> Result<()> {
+        let stack = self.driver(&name);
+        let body = TemplateSource::Body(template.to_string());
+        stack.create(body, &StackSettings::default(), OnFailure::RollBack).await.map_err(failed)?;
+        self.created.push(name.clone());
+        self.wait_for(&name, "CREATE_COMPLETE").await
+    }
+
+    pub async fn clean_up(&self) -> Result<()> {
+        let (own, consumers): (Vec<_>, Vec<_>) = self.created.iter().partition(|name| **name == self.name());
+        for name in consumers {
+            self.delete_in_cloudformation(name).await?;
+        }
+
+        match self.run(Machine::Destroy, json!({})).await {
+            Err(error) if !error.is(Code::StackNotFound) => return Err(error),
+            _ => {}
+        }
+        for name in own {
+            self.delete_in_cloudformation(name).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_in_cloudformation(&self, name: &str) -> Result<()> {
+        self.driver(name).delete().await.map_err(failed)?;
+        self.wait_for(name, "DELETE_COMPLETE").await
+    }
+
+    async fn wait_for(&self, name: &str, wanted: &str) -> Result<()> {
+        match self.driver(name).wait().await.map_err(failed)? {
+            status if status == wanted => Ok(()),
+            status => Err(Error::of(Code::CloudFormation, format!("the stack `{name}` is {status}"))),
+        }
+    }
+
+    fn driver(&self, name: &str) -> StackDriver {
+        StackDriver::new(self.client.config(), &self.client.region, name)
+    }
+}
