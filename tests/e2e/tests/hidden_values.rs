@@ -237,3 +237,25 @@ fn an_attribute_that_names_a_resource_is_no_credential() {
     assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": [name] })).word(), "clean");
     assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
 }
+
+#[test]
+fn a_hidden_attribute_is_split_or_becomes_a_name_after_the_change_that_the_hint_asks_for() {
+    let world = world();
+    let name = "UsedLater";
+    let password = attribute("Lookup", "AdminPassword");
+    let mut resources = lookup();
+    world.deploy(Stack::with(name, &resources));
+
+    let part = setting(&json!({ "Fn::Select": [0, { "Fn::Split": ["-", password] }] }));
+    let mut named = setting(&json!("hunter"));
+    named["Properties"]["Name"] = password;
+    for (user, code) in [(part, "InvalidIntrinsic"), (named, "SecretInIdentifier")] {
+        resources["User"] = user;
+        says(&world.try_deploy(Stack::with(name, &resources)).refused(code), &["in the same deploy"]);
+
+        resources["Lookup"]["Properties"]["Round"] = json!(code);
+        world.deploy(Stack::with(name, &resources));
+        assert_eq!(value(&world, name, "User"), "hunter");
+        assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+    }
+}

@@ -29,6 +29,8 @@ use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
 use crate::schedule::reachable;
 use crate::schema;
+use crate::schema::TypeSchema;
+use crate::secrets::attribute_store::{is_kept_credential, is_kept_on_suspicion};
 use crate::services;
 use crate::state::{Record, Remnant, ResourceState};
 use crate::template::{ChangeLikelihood, Imports, Resource, StackTree, Template, ValueSources};
@@ -270,8 +272,7 @@ impl Planner<'_> {
         let provider = choose(Subject::Planned { type_name, properties, state: same_type });
         // While the properties are evaluated, `met` notes whether they use a value that an earlier step may change.
         self.planned_values.met.set(None);
-        let desired = self.tree.properties(address, self.known())?;
-        check_names(schema, &desired)?;
+        let desired = self.desired(address, schema)?;
 
         // A resource that remains in a stack of CloudFormation may have properties that cdkd could not give to a new one.
         let remains = self.is_adoption || same_type.is_some_and(|state| Address::from_state(state).is_some());
@@ -371,6 +372,29 @@ impl Planner<'_> {
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
+    }
+
+    /// Evaluates the properties of a resource. A hidden attribute can be split, or name something, if its handler runs first.
+    fn desired(&self, address: &ResourceAddress, schema: &TypeSchema) -> Result<Node> {
+        let evaluate = || self.tree.properties(address, self.known());
+        let mut desired = evaluate();
+
+        let needs_new_response = match &desired {
+            Ok(desired) => {
+                check_names(schema, desired).is_err()
+                    && desired
+                        .secrets()
+                        .into_iter()
+                        .all(|secret| is_kept_on_suspicion(secret) || is_kept_credential(secret))
+            }
+            Err(error) => error.details().contains_key("delimiter"),
+        };
+        if needs_new_response {
+            desired = self.planned_values.with_unknown_up_to(ChangeLikelihood::Unexpected, evaluate);
+        }
+
+        let desired = desired?;
+        check_names(schema, &desired).map(|()| desired)
     }
 
     /// Returns the earlier resource that a rollback gives back to a logical id, if there is one and it fits the template. `is_certain`

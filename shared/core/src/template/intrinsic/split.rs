@@ -40,7 +40,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     };
     if text.secrets().any(|secret| may_have_delimiter(secret, delimiter)) {
         let error = FUNCTION.error("cannot split an attribute that is kept in Secrets Manager", at);
-        return Err(error.hint(
+        return Err(error.detail("delimiter", delimiter).hint(
             "change a property of the custom resource in the same deploy, so that its handler runs; if it repeats a secret, let the handler return the parts",
         ));
     }
