@@ -224,7 +224,9 @@ def _checked_identifier(schema: Schema, data: dict[str, Any]) -> str:
     if not isinstance(identifier, str) or not 1 <= len(identifier) <= 1024:
         raise CallError("ValidationException", "1 validation error detected: Value at 'identifier' failed to "
                         "satisfy constraint: Member must have length between 1 and 1024")
-    if len(schema.primary) == 1 and "|" in identifier:
+    if len(schema.primary) == 1 and identifier.startswith(f'{{"{schema.primary[0][0]}":'):
+        identifier = json.loads(identifier)[schema.primary[0][0]]
+    elif len(schema.primary) == 1 and "|" in identifier:
         raise CallError("ValidationException", f"Identifier {identifier} is not valid for identifier "
                         f"[/properties/{'/'.join(schema.primary[0])}]")
     reader = live.READERS.get(schema.type_name)

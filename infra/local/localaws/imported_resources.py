@@ -28,12 +28,15 @@ def record_of_import(stack: Json, logical_id: str, physical_id: str) -> Json | N
 
 
 def _note_imports(stack: Json, change_set: Json) -> None:
+    from ministack.services.cloudformation import engine
+
     for entry in change_set["_resources_to_import"]:
         logical_id, schema = entry["LogicalResourceId"], schemas.load(entry["ResourceType"])
         resource = stack["_resources"].get(logical_id)
         if schema is None or resource is None:
             continue
 
+        resource["Properties"], resource["_dynamic"] = engine._resolve_dynamic_references(resource["Properties"])
         parts = [entry["ResourceIdentifier"].get("/".join(path), "") for path in schema.primary]
         stack.setdefault("_imported", {})[logical_id] = {
             "TypeName": schema.type_name, "Identifier": "|".join(parts), "PhysicalId": resource["PhysicalResourceId"]}

@@ -9,8 +9,8 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Json;
 use serde_json::json;
 
-use crate::adopt_production::id_in_cloudformation;
-use crate::adopt_remains::give_back;
+use crate::adopt_production::{create, id_in_cloudformation};
+use crate::adopt_remains::{give_back, take_over};
 use crate::command::Said;
 use crate::lifecycle::resources::resource;
 
@@ -39,6 +39,33 @@ fn a_name_with_a_vertical_bar_goes_back_whole() {
     world.deploy(Stack::with(name, &json!({ "Alarm": resource("AWS::CloudWatch::Alarm", &properties) })));
     give_back(&world, name);
     assert_eq!(id_in_cloudformation(&world, name, "Alarm"), "prod | errors");
+
+    take_over(&world, name);
+    world.destroy(name);
+}
+
+#[test]
+fn a_mapping_without_a_base_path_deploys_after_its_adoption() {
+    let world = world();
+    let name = "MappingAtRoot";
+    let template = |stage: &str| {
+        json!({ "Resources": {
+  "Api": resource("AWS::ApiGateway::RestApi", &json!({ "Name": name })),
+  "Domain": resource("AWS::ApiGateway::DomainName", &json!({ "DomainName": "root.example.com" })),
+  "Mapping": resource("AWS::ApiGateway::BasePathMapping", &json!({
+    "DomainName": { "Ref": "Domain" }, "RestApiId": { "Ref": "Api" }, "Stage": stage,
+  })),
+ } })
+    };
+    create(&world, name, &template("blue"));
+    take_over(&world, name);
+    assert_eq!(world.deploy(Stack::new(name, &template("blue"))).word(), "unchanged");
+
+    world.deploy(Stack::new(name, &template("green")));
+    let request =
+        json!({ "TypeName": "AWS::ApiGateway::BasePathMapping", "Identifier": "root.example.com|(none)" });
+    let found = world.aws.api().json(Json::CloudControl, "GetResource", &request).unwrap();
+    assert!(found.to_string().contains("green"), "{found}");
 }
 
 #[test]

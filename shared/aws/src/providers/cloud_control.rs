@@ -13,6 +13,7 @@ use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, Res
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::{PhysicalId, Region, ResourceType};
 use cdkd_core::provider::{CANCELLED, Progress, ProviderResult, Refused, Status};
+use cdkd_core::schema;
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error};
@@ -76,7 +77,7 @@ impl CloudControl {
             .once
             .update_resource()
             .type_name(type_name)
-            .identifier(identifier)
+            .identifier(in_request(type_name, identifier))
             .patch_document(patch.reveal())
             .client_token(client_token)
             .set_role_arn(self.role.clone())
@@ -97,7 +98,7 @@ impl CloudControl {
     ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
         let request = self.once.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
-        match request.identifier(identifier).client_token(client_token).send().await {
+        match request.identifier(in_request(type_name, identifier)).client_token(client_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused_for(Failure::of(&error), "delete", type_name, identifier)),
         }
@@ -162,7 +163,12 @@ impl CloudControl {
             revealed => revealed?,
         };
         let request = self.retrying.get_resource().type_name(type_name).set_role_arn(self.role.clone());
-        let response = match request.identifier(&revealed).send().await.map_err(|error| Failure::of(&error)) {
+        let response = match request
+            .identifier(in_request(type_name, &revealed))
+            .send()
+            .await
+            .map_err(|error| Failure::of(&error))
+        {
             Ok(response) => response,
             Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(None),
             Err(failure) => return Err(refused_for(failure, "read", type_name, &revealed)),
@@ -233,4 +239,14 @@ pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
         unknown: failure.unknown(),
         error: failure.clone().into_error(doing),
     })
+}
+
+/// A vertical bar separates the parts of an identifier, so one that has it within a part is written as JSON (AWS Cloud Control API User
+/// Guide, "Identifying resources").
+fn in_request(type_name: &ResourceType, identifier: &str) -> String {
+    let schema = identifier.contains('|').then(|| schema::lookup(type_name)).flatten().unwrap_or_default();
+    match schema.primary_identifier.as_slice() {
+        [only] => serde_json::json!({ only.top(): identifier }).to_string(),
+        _ => identifier.to_owned(),
+    }
 }
