@@ -366,6 +366,13 @@ impl Engine<'_> {
         {
             return Box::pin(self.delete_in_stack(state, request, &delete)).await;
         }
-        self.call(request, is_whole.then_some(state)).await
+
+        match self.call(request.clone(), is_whole.then_some(state)).await {
+            Err(error) => match DeleteWithTemplate::after_refusal(state, error.message()) {
+                Some(delete) => Box::pin(self.delete_in_stack(state, request, &delete)).await,
+                None => Err(error),
+            },
+            end => end,
+        }
     }
 }

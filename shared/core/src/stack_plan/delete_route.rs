@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::update_route::fits_template;
 use crate::resource_types::{DeleteUse, delete_use, facts};
-use crate::schema::{self, PropertyPath};
+use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::ResourceState;
 use crate::value::Node;
 
@@ -31,6 +31,20 @@ impl DeleteWithTemplate {
             return None;
         }
 
+        Self::new(&schema, state, options)
+    }
+
+    /// The deployment of an API needs its template only while it serves the stage that it names, and most have handed that over.
+    pub fn after_refusal(state: &ResourceState, message: &str) -> Option<Self> {
+        const OPTION: &str = "StageName";
+
+        if !message.contains("Active stages") || state.properties().get(OPTION).is_none() {
+            return None;
+        }
+        Self::new(&*schema::lookup(state.type_name())?, state, vec![OPTION.to_owned()])
+    }
+
+    fn new(schema: &TypeSchema, state: &ResourceState, options: Vec<String>) -> Option<Self> {
         // An import resolves references, and a secret may be gone by now.
         let Node::Map(all) = state.lifted() else { return None };
         let mut properties = Map::new();
