@@ -30,7 +30,8 @@ def _correct_routes() -> None:
         return made[0].rpartition("/")[2], made[1]
 
     handlers["create"] = lambda *arguments: alone(create(*arguments))
-    handlers["update"] = lambda route, old, *rest, **named: alone(update(f"{old['ApiId']}/{route}", old, *rest, **named))
+    handlers["update"] = lambda route, old, *rest, **named: alone(
+        update(f"{old['ApiId']}/{route}", old, *rest, **named))
     handlers["delete"] = lambda route, properties: delete(f"{properties.get('ApiId')}/{route}", properties)
 
 
