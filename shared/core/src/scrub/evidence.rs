@@ -12,11 +12,13 @@ use super::cleaner::Obstacle;
 use super::inventory::Kind;
 use crate::json;
 use crate::name::{Account, RecordKey, Region};
+use crate::provider::identifiers;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
 use crate::secrets::attribute_store::is_kept;
 use crate::secrets::chance::{KnownTexts, is_arn, is_common};
 use crate::secrets::dynamic_reference::find_all;
+use crate::secrets::redactor::may_be_returned_id;
 use crate::state::{Record, ResourceState};
 use crate::value::Secret;
 
@@ -31,6 +33,8 @@ pub struct Evidence {
     computed: KnownTexts,
     /// All that has another source than a secret, also in earlier deploys.
     explained: KnownTexts,
+    /// The ids and the attributes that handlers have chosen themselves.
+    returned: KnownTexts,
     /// What other tools have written into records.
     foreign: KnownTexts,
     has_foreign_records: bool,
@@ -60,7 +64,7 @@ impl Evidence {
             let is_needed = schema::is_custom(&minted.type_name) && self.computed.contains(part);
             return (is_needed || self.inputs.contains(part)).then_some(Obstacle::InApp);
         }
-        if self.public.contains(part) {
+        if self.public.contains(part) || self.returned.contains(part) && may_be_returned_id(secret, part) {
             return Some(Obstacle::Chance);
         }
 
@@ -96,7 +100,10 @@ impl Evidence {
         if record.as_ref().is_some_and(is_own) {
             self.explained.add_all(&document);
             self.public.add_all(&document["stackName"]);
-            states.for_each(|state| add_chosen_by_aws(&mut self.public, state));
+            for state in states {
+                add_chosen_by_aws(&mut self.public, state);
+                add_chosen_by_handler(&mut self.returned, state);
+            }
             return;
         }
 
@@ -185,6 +192,9 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
     }
 
     texts.add(state.id());
+    for (_, identifier) in identifiers(state) {
+        texts.add(&identifier);
+    }
     let Some(schema) = schema::lookup(state.type_name()) else { return };
     if !state.lifted().secrets().is_empty() {
         return;
@@ -194,6 +204,16 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
             texts.add_all(&value);
         }
     }
+}
+
+fn add_chosen_by_handler(texts: &mut KnownTexts, state: &ResourceState) {
+    if !schema::is_custom(state.type_name()) {
+        return;
+    }
+
+    let given = state.properties().to_string();
+    let returned = state.stored_attributes().into_iter().flat_map(json::strings).chain([state.id().as_str()]);
+    returned.filter(|text| !given.contains(text)).for_each(|text| texts.add(text));
 }
 
 /// Adds the properties whose change would make any tool replace the resource, or generate a new secret.

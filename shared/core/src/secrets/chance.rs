@@ -82,9 +82,14 @@ pub(crate) fn is_credential(key: &str, value: &str) -> bool {
         return !(is_address(value) && value.contains(':'));
     }
 
-    let is_explained =
-        |item: &str| is_address(item) || is_name(item) || is_mail_address(item) || item.starts_with(HEAD);
-    !(is_common(value) || is_identifier(key, value) || value.split([',', ' ']).all(is_explained))
+    let is_explained = |item: &str| {
+        is_address(item)
+            || is_name(item)
+            || is_absolute_path(item)
+            || is_mail_address(item)
+            || item.starts_with(HEAD)
+    };
+    !(is_common(value) || is_identifier(key, value) || value.split([',', ' ', '|']).all(is_explained))
 }
 
 /// Whether a value is too long to be a name, under a key that may also stand for the key of an object or of an item.
@@ -95,6 +100,22 @@ fn is_passphrase(key: &str, value: &str) -> bool {
     words(key).last().is_some_and(|last| last == "auth" || last == "key")
         && value.len() >= SHORTEST
         && !is_path
+}
+
+/// Whether a field looks like an id, and its key does not say otherwise. If a handler returns it, the secret has it from there.
+pub(super) fn may_be_id(key: &str, value: &str) -> bool {
+    let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    !names_credential(key)
+        && !is_passphrase(key, value)
+        && value.split(['-', '/']).all(|part| is_hex(part) || is_common(part))
+}
+
+/// Such as the name of an SSM parameter. A key in Base64 may begin with a slash too.
+fn is_absolute_path(text: &str) -> bool {
+    let is_plain = |part: &str| {
+        part.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-')
+    };
+    text.strip_prefix('/').is_some_and(|path| path.split('/').all(|part| is_plain(part) || is_name(part)))
 }
 
 fn is_mail_address(text: &str) -> bool {
@@ -138,13 +159,16 @@ pub(crate) fn names_credential(name: &str) -> bool {
 fn is_identifier(key: &str, value: &str) -> bool {
     const KINDS: &str = "account bucket cluster function group host id identifier name pool queue role stack stream table topic user";
 
+    let is_plain = |part: &str| {
+        !part.contains("//")
+            && part.chars().all(|letter| letter.is_alphanumeric() || "-_./:#".contains(letter))
+    };
     let has_kind = words(key)
         .last()
         .is_some_and(|last| KINDS.split(' ').any(|kind| kind == last) || last.ends_with("name"));
     has_kind
         && !words(key).concat().ends_with("secretid")
-        && !value.contains("//")
-        && value.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter))
+        && value.split('|').all(|part| is_address(part) || is_plain(part))
 }
 
 /// Whether a text consists of words and numbers, such as a region, a version or a path.
@@ -244,6 +268,7 @@ mod tests {
         let settings = [
             ("user", "db_admin"),
             ("where", "eu-west-1a"),
+            ("parameter", "/cdk-bootstrap/hnb659fds/version"),
             ("sender", "noreply@example.com"),
             ("size", "db.r6g.2xlarge"),
             ("page", "https://example.com/a?lang=en"),

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::attribute_store::{is_kept, is_kept_on_suspicion};
-use super::chance::{KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word};
+use super::chance::{KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word, may_be_id};
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
 use super::reference::{Reference, parse};
@@ -128,9 +128,11 @@ impl Redactor {
         if flow.reads_secrets {
             let others = secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
             let others = Self::new(others).secrets.into_iter();
-            redactor
-                .secrets
-                .extend(others.filter(|known| known.is_credential && !is_common(known.forms.plain())));
+            redactor.secrets.extend(others.filter(|known| {
+                known.is_credential
+                    && !is_common(known.forms.plain())
+                    && !may_be_returned_id(&known.secret, known.forms.plain())
+            }));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
@@ -310,6 +312,11 @@ impl Redactor {
         out.push_str(text.get(copied..).unwrap_or_default());
         Some(out)
     }
+}
+
+/// Whether the value of a field may be an id that a handler has returned.
+pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
+    !is_kept(secret) && key_of(secret).is_some_and(|key| may_be_id(key, plain))
 }
 
 /// Returns the key of a dynamic reference to one value in a secret.
