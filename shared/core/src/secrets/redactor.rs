@@ -11,7 +11,9 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::attribute_store::{is_kept, is_kept_on_suspicion};
-use super::chance::{KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word, may_be_id};
+use super::chance::{
+    KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word, may_be_id, names_credential,
+};
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
 use super::reference::{Reference, parse};
@@ -269,9 +271,12 @@ impl Redactor {
             let mut is_credential = known.is_credential_at(text, range);
             next += 1;
             while let Some((other, known)) = found.get(next).filter(|(other, _)| other.start < end) {
-                is_credential |= known.is_credential_at(text, other);
                 // An occurrence inside of a longer one is a part of the longer plaintext.
                 let inside = other.end <= end && (other.start, other.end) != (range.start, end);
+                // What explains a longer field explains its parts, unless the key of one says otherwise.
+                let counts =
+                    !inside || is_kept(&known.secret) || key_of(&known.secret).is_none_or(names_credential);
+                is_credential |= counts && known.is_credential_at(text, other);
                 if !inside && owner != Some(&known.secret) {
                     owner = None;
                 }

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     fn find(type_name: &str, properties: Value) -> Option<DeleteWithTemplate> {
-        let mut state = ResourceState::new(format!("AWS::{type_name}"), "id");
+        let mut state = ResourceState::new(&format!("AWS::{type_name}"), "id");
         state.set_properties(properties);
         DeleteWithTemplate::find(&state)
     }
