@@ -198,6 +198,14 @@ impl Team {
             id.name.starts_with("/seeds") && self.deployed.picture.resources.contains_key(id)
         };
         self.account.ignored.extend(after.picture.resources.extract_if(.., is_old_seed).map(|(id, _)| id));
+
+        // Custom resources remain with CloudFormation, in the stacks that it had under the names of the app's.
+        let has_remains = |id: &Id, _: &mut _| {
+            let has_handlers = id.name.ends_with("-Web") || id.name.ends_with("-Setup");
+            id.r#type == "AWS::CloudFormation::Stack" && has_handlers && stacks.contains(&id.name)
+        };
+        self.account.ignored.extend(after.picture.resources.extract_if(.., has_remains).map(|(id, _)| id));
+
         self.deployed = after;
         Ok(faults)
     }
