@@ -183,7 +183,7 @@ fn python_with_cdk() -> Result<PathBuf> {
     if !python.exists() {
         workspace::run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
     }
-    workspace::run(Command::new(&python).args(["-m", "pip", "install", "--quiet", "aws-cdk-lib==2.276.0"]))?;
+    workspace::run(Command::new(&python).args(["-m", "pip", "install", "--quiet", "aws-cdk-lib==2.275.0"]))?;
     Ok(python)
 }
 
