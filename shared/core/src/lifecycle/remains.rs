@@ -74,7 +74,10 @@ impl Engine<'_> {
             return Ok(End::Done);
         };
         let is_replacement = |now: &ResourceState| {
-            now.stack().is_some() && now.id() != before.id() && now.own().undone_by.is_absent()
+            now.stack().is_some()
+                && now.type_name() == before.type_name()
+                && now.id() != before.id()
+                && now.own().undone_by.is_absent()
         };
         let Some(mut now) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
 
