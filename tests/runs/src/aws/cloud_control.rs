@@ -87,9 +87,13 @@ pub fn answer(account: &Account, actor: &Actor, action: &str, input: &Value) -> 
     let failing = account.faults.borrow_mut().failing.take();
     let call = Call { operation, type_name, identifier, document };
     let end = resource_handlers::handle(&mut account.cloud.borrow_mut(), actor, &call, failing);
-    // An update reads the resource before it is accepted.
-    if operation == Operation::Update && end.error.as_ref().is_some_and(|(code, _)| code == "NotFound") {
-        return Err(not_found());
+    // An update reads the resource and applies the patch before it is accepted. `ValidationException` is no error code of handlers.
+    if let (Operation::Update, Some((code, message))) = (operation, &end.error) {
+        match code.as_str() {
+            "NotFound" => return Err(not_found()),
+            "ValidationException" => return Err(failure(400, code, message)),
+            _ => {}
+        }
     }
     let accepted = json!({
         "TypeName": type_name, "RequestToken": token, "Operation": name, "OperationStatus": "IN_PROGRESS",
