@@ -265,6 +265,50 @@ fn e40_nested_stacks_of_one_parent_import_from_each_other() {
     check_gone(&world, &["Siblings", "Siblings~Producer", "Siblings~Consumer"]);
 }
 
+/// The GraphQL construct of Amplify names the exports of its nested stacks after the id of the API.
+#[test]
+fn a_nested_stack_names_an_export_after_a_resource_of_its_parent() {
+    let world = world();
+    let app = |api: &str, others: Vec<Stack>| {
+        let parameters = json!({ "Api": { "Type": "String" } });
+        let name = json!({ "Fn::Join": [":", [{ "Ref": "Api" }, "GetAtt", "Queue"]] });
+        let model = json!({
+            "Parameters": parameters, "Resources": { "Q": { "Type": QUEUE } },
+            "Outputs": { "Arn": { "Value": { "Fn::GetAtt": ["Q", "Arn"] }, "Export": { "Name": name } } },
+        });
+        let links = json!({ "Parameters": parameters, "Resources": { "P": setting(&json!({ "Fn::ImportValue": name })) } });
+
+        let passed = json!({ "Api": { "Fn::GetAtt": ["Api", "QueueName"] } });
+        let resources = json!({
+            "Links": nested("links.json", &passed), "Model": nested("model.json", &passed),
+            "Api": { "Type": QUEUE, "Properties": { "QueueName": api } },
+        });
+        std::iter::once(Stack::with("LateNames", &resources))
+            .chain(others)
+            .collect::<App>()
+            .file("links.json", links.to_string().as_bytes())
+            .file("model.json", model.to_string().as_bytes())
+    };
+    let reader = || vec![consumer("LateReader", &["late-one:GetAtt:Queue"])];
+
+    world.deploy(app("late-one", Vec::new()));
+    let arn = world.exported("LateNames~Model", "late-one:GetAtt:Queue");
+    assert_eq!(world.held("LateNames~Links"), arn);
+    assert_eq!(world.deploy(app("late-one", Vec::new())).word(), "unchanged");
+
+    world.deploy(app("late-one", reader()));
+    assert_eq!(world.held("LateReader"), arn);
+
+    // The name goes with the resource, so its consumer prevents the replacement.
+    world.try_deploy(app("late-two", Vec::new())).refused("StackHasActiveImportsError");
+    world.destroy("LateReader");
+    world.deploy(app("late-two", Vec::new()));
+    assert_eq!(world.exported("LateNames~Model", "late-two:GetAtt:Queue"), arn);
+
+    world.destroy("LateNames");
+    check_gone(&world, &["LateNames", "LateNames~Model", "LateNames~Links"]);
+}
+
 #[test]
 fn the_command_destroys_a_consumer_whose_nested_stack_imports() {
     let world = world();

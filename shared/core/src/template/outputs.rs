@@ -11,14 +11,14 @@ use super::path::Path;
 use super::{Output, Scope, Template, holds};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{ExportName, LogicalId};
-use crate::value::{Node, Piece, Text};
+use crate::value::{Node, Piece, Reason, Text};
 
 /// An evaluated output.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutputValue {
     /// The value, which is always a [`Node::Text`]. Parts of it may be unknown.
     pub value: Node,
-    /// The name of the export, if the output is exported. An output whose export name contains a secret is
+    /// The name of the export, if the output is exported and that name is known. An output whose export name contains a secret is
     /// not exported (requirement E3). A literal name is used as it is, even if it looks like a dynamic reference.
     pub export_name: Option<ExportName>,
     /// An export name that contains a secret, with `***` in the place of the secret, for the warning that the
@@ -30,8 +30,8 @@ pub struct OutputValue {
 ///
 /// # Errors
 /// Returns all errors at once: those of the evaluation, and [`Code::InvalidTemplate`] for a value that is not
-/// a string, for an exported value that is empty, and for an export name that is empty or not known before
-/// the deploy.
+/// a string, for an exported value that is empty, and for an export name that is empty or waits for an SSM
+/// parameter.
 pub fn outputs(scope: &Scope<'_>) -> Result<IndexMap<String, OutputValue>> {
     let mut values = IndexMap::new();
     let mut errors = Vec::new();
@@ -87,7 +87,7 @@ pub(super) fn evaluate_output(
         }
         Some(expression) => {
             let text = evaluate_export_name(name, expression, scope, place)?;
-            if text.as_plain().is_none() {
+            if text.secrets().next().is_some() {
                 masked_export_name = Some(mask_secrets(&text));
             }
             text.as_plain().map(str::to_owned)
@@ -99,8 +99,8 @@ pub(super) fn evaluate_output(
     Ok(OutputValue { value: Node::Text(value), export_name: export_name.map(Into::into), masked_export_name })
 }
 
-/// Evaluates the name of an export, which must be known before the deploy. A literal name is used as it is,
-/// even if it looks like a dynamic reference.
+/// Evaluates the name of an export. It is unknown while a parameter of a nested stack waits for a resource of the parent. A literal
+/// name is used as it is, even if it looks like a dynamic reference.
 pub(super) fn evaluate_export_name(
     name: &str,
     expression: &Value,
@@ -116,10 +116,12 @@ pub(super) fn evaluate_export_name(
         refuse(format!("the export name of output `{name}` must be a string, not {}", kind(&node)))
     })?;
     match text.unknown() {
-        None => Ok(text),
-        Some(reason) => Err(refuse(format!(
-            "the export name of output `{name}` must be known before the deploy; it is {reason}"
-        )).hint("cdkd claims the names of exports before it changes anything; make this one of the name of the stack, or leave the export out")),
+        Some(reason @ (Reason::Parameter { .. } | Reason::Unwritten { .. })) => {
+            let message =
+                format!("the export name of output `{name}` must be known before the deploy; it is {reason}");
+            Err(refuse(message).hint("build the name from the name of the stack, or leave the export out"))
+        }
+        _ => Ok(text),
     }
 }
 
@@ -282,12 +284,7 @@ mod tests {
             (json!({"Ref": "Password"}), Ok(None)),
             (json!({"Ref": "Empty"}), Err("the export name of output `O` is empty")),
             (json!({"Ref": "List"}), Err("the export name of output `O` must be a string, not a list")),
-            (
-                json!({"Ref": "NewQueue"}),
-                Err(
-                    "the export name of output `O` must be known before the deploy; it is known after `NewQueue`",
-                ),
-            ),
+            (json!({"Ref": "NewQueue"}), Ok(None)),
         ];
         for (name, expected) in table {
             let result = evaluated(&json!({"Value": "v", "Export": {"Name": name}}));

@@ -10,6 +10,7 @@
 //! Source: AWS CloudFormation User Guide, "Embed stacks within other stacks".
 
 mod exports;
+mod late_names;
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -157,6 +158,7 @@ impl<'t> StackTree<'t> {
             next.extend(tree.open(&path, imports, &stack_id)?);
         }
         tree.exports = tree.find_exports();
+        tree.link_late_names();
         Ok(tree)
     }
 

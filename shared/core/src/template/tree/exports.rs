@@ -13,13 +13,13 @@ use crate::value::Node;
 /// An output that a stack of a tree exports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Export {
-    path: StackPath,
-    output: String,
+    pub path: StackPath,
+    pub output: String,
 }
 
 impl StackTree<'_> {
-    /// Finds the names that the stacks of the tree export, if some of them are nested. They depend neither on
-    /// resources nor on other stacks (requirement E30). [`StackTree::check`] reports errors in them.
+    /// Finds the names that the stacks of the tree export, if some of them are nested. Names that depend on
+    /// resources are left out. [`StackTree::check`] reports errors in them.
     pub(super) fn find_exports(&self) -> IndexMap<ExportName, Export> {
         let mut exports = IndexMap::new();
         if self.stacks.len() < 2 {

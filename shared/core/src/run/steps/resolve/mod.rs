@@ -264,25 +264,24 @@ impl UnplannedStack {
     }
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
-    /// stacks that the template no longer has are included. No name may depend on something that is not
-    /// deployed yet (requirement E30).
+    /// stacks that the template no longer has are included.
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`].
     pub fn names(&self) -> Result<Vec<ExportNames>> {
         let tree = self.tree()?;
-        let of = |path: &StackPath, names: Vec<ExportName>| ExportNames {
-            key: path.record_key(self.key()),
-            before: self.before(path),
-            names,
-        };
         let mut all = Vec::new();
         for (path, _) in tree.stacks() {
-            let listing = outputs_without_values(&tree, path)?;
-            all.push(of(path, listing.export_names().cloned().collect()));
+            let before = self.before(path);
+            let names = unknown_values::export_names(&tree, path, &self.record, before.as_ref())?;
+            all.push(ExportNames { key: path.record_key(self.key()), before, names });
         }
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
-            all.push(of(path, Vec::new()));
+            all.push(ExportNames {
+                key: path.record_key(self.key()),
+                before: self.before(path),
+                names: Vec::new(),
+            });
         }
         Ok(all)
     }

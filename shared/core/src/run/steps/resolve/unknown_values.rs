@@ -4,12 +4,34 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::name::ExportName;
 use crate::references::exports::{self, OutputEntries};
+use crate::stack_plan::Recorded;
+use crate::state::Record;
 use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// Returns the keys that the stack at a path will publish. Their values are mostly unknown.
 pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &StackPath) -> Result<OutputEntries> {
     Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
+}
+
+/// Returns the names that the stack at a path will export. `before` is its own record, and `record` has the resources of the whole
+/// tree. A name that depends on a resource is taken to stay; the plan finds out whether that resource is replaced.
+pub(crate) fn export_names(
+    tree: &StackTree<'_>,
+    path: &StackPath,
+    record: &Record,
+    before: Option<&Record>,
+) -> Result<Vec<ExportName>> {
+    let mut names: Vec<ExportName> = outputs_without_values(tree, path)?.export_names().cloned().collect();
+    let Some(before) = before.filter(|_| !path.is_root()) else { return Ok(names) };
+
+    let deployed = ValueSources { resources: &Recorded(record), imports: &Unknown };
+    for name in tree.known_export_names(path, deployed) {
+        if !names.contains(&name) && before.export(&name).is_some() {
+            names.push(name);
+        }
+    }
+    Ok(names)
 }
 
 /// The values before anything is looked up: no resource and no other stack is known.

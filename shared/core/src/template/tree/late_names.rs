@@ -1,0 +1,173 @@
+//! Exports that a nested stack names after a resource of its parent, as the GraphQL construct of Amplify does. Such a name is known
+//! only once that resource exists, but the order of the resources has to be known before. So within the tree, the export goes by a
+//! pattern in which the resource stands for its value.
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::exports::Export;
+use super::{StackTree, ValueSources};
+use crate::address::StackPath;
+use crate::error::{Result, TemplateLocation};
+use crate::name::ExportName;
+use crate::template::intrinsic::import_value;
+use crate::template::{Scope, Template, evaluate, holds};
+use crate::value::{Piece, Reason, Text};
+
+impl StackTree<'_> {
+    /// Lets the stacks of the tree import each other's exports whose names depend on resources.
+    pub(super) fn link_late_names(&mut self) {
+        let mut by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
+        for path in self.stacks.keys().filter(|path| !path.is_root()) {
+            for (output, name) in self.computed_names(path, ValueSources::nothing()) {
+                if let Some(pattern) = pattern_of(&name) {
+                    by_pattern.entry(pattern).or_default().push(Export { path: path.clone(), output });
+                }
+            }
+        }
+
+        // Two parts of one unknown value look alike, so a pattern that occurs twice stands for neither export.
+        by_pattern.retain(|_, exports| exports.len() == 1);
+        if by_pattern.is_empty() {
+            return;
+        }
+        self.exports
+            .extend(by_pattern.into_iter().map(|(pattern, mut exports)| (pattern, exports.remove(0))));
+
+        let nested: Vec<StackPath> = self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
+        for path in nested {
+            // The check of the tree reports what cannot be evaluated.
+            if let Ok(template) = self.with_patterns(&path) {
+                self.stacks[&path].template = std::borrow::Cow::Owned(template);
+            }
+        }
+    }
+
+    /// Returns the names of the exports of a stack that expressions compute, as far as `known` has their values.
+    pub(crate) fn known_export_names(&self, path: &StackPath, known: ValueSources<'_>) -> Vec<ExportName> {
+        let names = self.computed_names(path, known);
+        names.iter().filter_map(|(_, name)| name.as_plain()).map(ExportName::from).collect()
+    }
+
+    /// Returns the outputs whose export names are expressions, each with that name.
+    fn computed_names(&self, path: &StackPath, known: ValueSources<'_>) -> Vec<(String, Text)> {
+        let find = |scope: &Scope<'_>| {
+            let mut names = Vec::new();
+            for (id, output) in &scope.template.outputs {
+                if holds(output.condition.as_deref(), scope.conditions)
+                    && let Some(expression) = &output.export_name
+                    && let Some(name) = computed_text(expression, scope)
+                {
+                    names.push((id.clone(), name));
+                }
+            }
+            Ok(names)
+        };
+        self.scope(path, known, find).unwrap_or_default()
+    }
+
+    /// Returns the template of a stack, in which each import of such an export names its pattern.
+    fn with_patterns(&self, path: &StackPath) -> Result<Template> {
+        self.scope(path, ValueSources::nothing(), |scope| {
+            let pattern_for = |argument: &Value| {
+                let pattern = pattern_of(&computed_text(argument, scope)?)?;
+                self.export(path, &pattern).is_some().then_some(pattern)
+            };
+
+            let mut template = scope.template.clone();
+            for resource in template.resources.values_mut() {
+                rename_imports(&mut resource.properties, &pattern_for);
+            }
+            for output in template.outputs.values_mut() {
+                rename_imports(&mut output.value, &pattern_for);
+            }
+            Ok(template)
+        })
+    }
+}
+
+fn computed_text(expression: &Value, scope: &Scope<'_>) -> Option<Text> {
+    expression.as_object()?;
+    evaluate(expression, scope, &TemplateLocation::default()).ok()?.scalar_text()
+}
+
+/// Returns a pattern such as `${Api.ApiId}:Table`, or `None` for a name that does not wait for resources alone.
+fn pattern_of(name: &Text) -> Option<ExportName> {
+    name.unknown()?;
+    let parts = name.pieces().iter().map(|piece| match piece {
+        Piece::Plain(text) => Some(text.clone()),
+        Piece::Unknown(Reason::Pending { address, attribute: None }) => Some(format!("${{{address}}}")),
+        Piece::Unknown(Reason::Pending { address, attribute: Some(attribute) }) => {
+            Some(format!("${{{address}.{attribute}}}"))
+        }
+        Piece::Unknown(_) | Piece::Secret(_) => None,
+    });
+    parts.collect::<Option<String>>().map(ExportName::from)
+}
+
+fn rename_imports(expression: &mut Value, new_name: &dyn Fn(&Value) -> Option<ExportName>) {
+    if let Some(argument) = expression.get_mut(import_value::FUNCTION.name) {
+        if let Some(name) = new_name(argument) {
+            *argument = name.as_str().into();
+        }
+        return;
+    }
+
+    match expression {
+        Value::Array(items) => items.iter_mut().for_each(|item| rename_imports(item, new_name)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| rename_imports(field, new_name)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::tests::{ALL, Fixture, child};
+    use super::*;
+
+    /// `Model` names an export after `Api`, and `Links` imports one that is named after `imported`.
+    fn app(imported: &str) -> Fixture {
+        let parameters = json!({"Id": {"Type": "String"}});
+        let name = json!({"Fn::Join": [":", [{"Ref": "Id"}, "Table"]]});
+        Fixture::new(
+            json!({"Resources": {
+                "Links": child(&json!({"Id": {"Ref": imported}})), "Model": child(&json!({"Id": {"Ref": "Api"}})),
+                "Api": {}, "Other": {},
+            }}),
+            &json!({
+                "Model": {"template": {
+                    "Parameters": parameters, "Resources": {"Table": {}},
+                    "Outputs": {"Name": {"Value": {"Ref": "Table"}, "Export": {"Name": name}}},
+                }},
+                "Links": {"template": {
+                    "Parameters": parameters,
+                    "Resources": {"R": {"Properties": {"P": {"Fn::ImportValue": {"Fn::Sub": "${Id}:Table"}}}}},
+                }},
+            }),
+        )
+    }
+
+    #[test]
+    fn an_export_that_is_named_after_a_resource_of_the_parent_is_imported_by_a_sibling() {
+        let fixture = app("Api");
+        let tree = fixture.tree().unwrap();
+        assert_eq!(tree.check(ValueSources::nothing()), Ok(()));
+        assert_eq!(tree.dependencies().unwrap()["Links"], ["Api", "Model"]);
+        assert_eq!(
+            tree.properties(&"Links~R".into(), ALL).unwrap().preview(),
+            json!({"P": "id-of-Model~Table"})
+        );
+
+        let name = |known| tree.outputs(&"Model".into(), known).unwrap()["Name"].export_name.clone();
+        assert_eq!((name(ValueSources::nothing()), name(ALL)), (None, Some("id-of-Api:Table".into())));
+    }
+
+    #[test]
+    fn an_import_that_is_named_after_another_resource_is_refused() {
+        let fixture = app("Other");
+        let error = fixture.tree().unwrap().check(ValueSources::nothing()).unwrap_err();
+        assert!(error.message().contains("known before the deploy"), "{error}");
+    }
+}
