@@ -11,18 +11,17 @@ use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::template::macros::{Confirmation, Expansion};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
-use cdkd_http::stacks::{ChangeSetKind, StackDriver, StackSettings};
+use cdkd_http::stacks::{ChangeSetKind, ChangeSetState, StackDriver, StackSettings};
 use serde_json::{Value, json};
 
 use super::templates;
+use crate::Invocation;
 use crate::clients::failure::Failure;
-use crate::{Invocation, settings, system};
 
 /// How the names of the empty stacks begin. The functions may create and delete no others.
 const STACKS: &str = "cdkd-macros-";
 /// The folder of the runs bucket with an object `{region}/{name}` for each of these stacks that may exist. It has the ARN of the execution.
 const MARKERS: &str = "macros/";
-const POLL: Duration = Duration::from_millis(500);
 /// The time that is kept free at the end of an invocation.
 const MARGIN: Duration = Duration::from_secs(3);
 
@@ -196,32 +195,32 @@ impl EmptyStack<'_> {
         let given = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
         let template = self.invocation.runs.template_source(source, &expansion.template).await?;
 
-        let change_set = json!({ "ChangeSetName": "expand" });
         match self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &given).await {
             Err(failure) if !failure.code.starts_with("AlreadyExists") => return Err(failed(failure)),
             _ => {}
         }
-        while !self.invocation.left(margin).is_zero() {
-            let seen = self.ask("DescribeChangeSet", change_set.clone()).await.map_err(failed)?;
-            if seen["Status"] == "FAILED" {
-                return Err(refused(
-                    expansion,
-                    seen["StatusReason"].as_str().unwrap_or("it gives no reason"),
-                ));
+
+        let has_time = || !self.invocation.left(margin).is_zero();
+        let change_set = match self.driver().wait_for_change_set("expand", has_time).await.map_err(failed)? {
+            ChangeSetState::Created(description) => description,
+            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
+                return Err(refused(expansion, &reason));
             }
-            if seen["Status"] == "CREATE_COMPLETE" {
-                let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
-                let found = self.ask("GetTemplate", input).await.map_err(failed)?;
-                let (Some(processed), Some(id)) = (found["TemplateBody"].as_str(), seen["StackId"].as_str())
-                else {
-                    return Err(failed(Failure::unreadable()));
-                };
-                return Ok((processed.to_owned(), id.to_owned()));
+            ChangeSetState::Pending => {
+                let message =
+                    format!("CloudFormation has not run the macros of stack `{}` yet", expansion.stack);
+                return Err(
+                    Error::new(Code::ServiceUnavailable, message).hint("the state machine tries again")
+                );
             }
-            system::sleep(settings::jitter(POLL)).await;
+        };
+
+        let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
+        let found = self.ask("GetTemplate", input).await.map_err(failed)?;
+        match (found["TemplateBody"].as_str(), change_set["StackId"].as_str()) {
+            (Some(processed), Some(id)) => Ok((processed.to_owned(), id.to_owned())),
+            _ => Err(failed(Failure::unreadable())),
         }
-        let message = format!("CloudFormation has not run the macros of stack `{}` yet", expansion.stack);
-        Err(Error::new(Code::ServiceUnavailable, message).hint("the state machine tries again"))
     }
 
     async fn delete(&self) -> Result<()> {

@@ -15,7 +15,7 @@ use cdkd_core::references::remains::{Address, Remains};
 use cdkd_core::resource_types::Service;
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
-use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, UpdateOptions};
+use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, StackState, UpdateOptions};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -268,33 +268,32 @@ impl RemainingResource<'_> {
 
     /// Waits until CloudFormation does nothing to the stack.
     async fn wait(&self) -> ProviderResult<Option<Found>> {
-        loop {
-            match self.find().await? {
-                Some(found) if found.is_busy() => {}
-                found => return Ok(found),
-            }
-            if self.stacks.invocation.left(self.stacks.margin).is_zero() {
-                return self.still_busy();
-            }
-            system::sleep(settings::jitter(Duration::from_secs(1))).await;
+        let has_time = || !self.stacks.invocation.left(self.stacks.margin).is_zero();
+        match self.driver().wait_while(has_time).await.map_err(|failure| refused(&failure, &self.doing()))? {
+            StackState::Idle(description) => self.with_template(description).await,
+            StackState::Gone => Ok(None),
+            StackState::Busy => self.still_busy(),
         }
     }
 
     async fn find(&self) -> ProviderResult<Option<Found>> {
-        let read = async {
-            let description = self.ask("DescribeStacks", json!({})).await?["Stacks"][0].take();
-            let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await?;
-            let template: Value =
-                response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
-            Ok::<_, Failure>(Found { description, remains: Remains::from_template(&template), template })
-        };
-        match read.await {
-            Ok(found) => {
-                Ok(Some(found).filter(|found| found.description["StackStatus"] != "DELETE_COMPLETE"))
-            }
-            Err(failure) if is_missing(&failure) => Ok(None),
-            Err(failure) => Err(refused(&failure, &self.doing())),
+        let description =
+            self.driver().describe().await.map_err(|failure| refused(&failure, &self.doing()))?;
+        if description.is_null() || description["StackStatus"] == "DELETE_COMPLETE" {
+            return Ok(None);
         }
+        self.with_template(description).await
+    }
+
+    async fn with_template(&self, description: Value) -> ProviderResult<Option<Found>> {
+        let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
+            Ok(response) => response,
+            Err(failure) if is_missing(&failure) => return Ok(None),
+            Err(failure) => return Err(refused(&failure, &self.doing())),
+        };
+        let template: Value =
+            response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
+        Ok(Some(Found { description, remains: Remains::from_template(&template), template }))
     }
 
     /// Returns the latest events of the resource. The newest comes first.

@@ -22,7 +22,8 @@ use cdkd_core::template::cloudformation_only::find_resource_with_macro;
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Request;
 use cdkd_http::stacks::{
-    ChangeSetKind, OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource, UpdateOptions,
+    ChangeSetKind, ChangeSetState, OnFailure, StackDriver, StackMessage, StackSettings, StackState,
+    TemplateSource, UpdateOptions,
 };
 use cdkd_http::validation::FailedOperation;
 use serde_json::{Map, Value, json};
@@ -179,9 +180,9 @@ impl SingleResourceStacks<'_> {
         let fail = |status: u16, message: String| {
             Err(refused(&Failure::new(status, "CannotImport", message), &doing))
         };
-        let change_set = json!({ "StackName": name, "ChangeSetName": "import" });
+        let has_time = || !self.invocation.left(self.margin).is_zero();
 
-        while !self.invocation.left(self.margin).is_zero() {
+        while has_time() {
             let found = self.find(name).await?;
             match found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
                 "DELETE_COMPLETE" => {
@@ -197,17 +198,18 @@ impl SingleResourceStacks<'_> {
                     created.map_err(|failure| refused(&failure, &doing))?;
                 }
                 "REVIEW_IN_PROGRESS" => {
-                    let seen = self.ask("DescribeChangeSet", change_set.clone()).await;
-                    let seen = seen.map_err(|failure| refused(&failure, &doing))?;
-                    if seen["Status"] == "FAILED" {
-                        let reason = seen["StatusReason"].as_str().unwrap_or_default().to_owned();
-                        let reason = self.explain(name, Some("import"), reason).await;
-                        self.remove_stack(name).await;
-                        return fail(400, reason);
-                    }
-                    if seen["ExecutionStatus"] == "AVAILABLE" {
-                        let begun = self.driver(name).execute_change_set("import").await;
-                        begun.map_err(|failure| refused(&failure, &doing))?;
+                    let state = self.driver(name).wait_for_change_set("import", has_time).await;
+                    match state.map_err(|failure| refused(&failure, &doing))? {
+                        ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => {
+                            let begun = self.driver(name).execute_change_set("import").await;
+                            begun.map_err(|failure| refused(&failure, &doing))?;
+                        }
+                        ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
+                            let reason = self.explain(name, Some("import"), reason).await;
+                            self.remove_stack(name).await;
+                            return fail(400, reason);
+                        }
+                        ChangeSetState::Created(_) | ChangeSetState::Pending => {}
                     }
                 }
                 "IMPORT_IN_PROGRESS" | "IMPORT_ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS" => {}
@@ -247,37 +249,40 @@ impl SingleResourceStacks<'_> {
     /// `false` if the next invocation has to go on.
     pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing = format!("retain the resource of the stack `{stack}`");
+        let has_time = || !self.invocation.left(self.margin).is_zero();
         let mut is_updated = false;
+
         // Each step can be repeated.
-        while !self.invocation.left(self.margin).is_zero() {
-            let found = self.find(stack).await?;
-            let status = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
-            if status == "DELETE_COMPLETE" {
-                return Ok(true);
+        while has_time() {
+            let state = self.driver(stack).wait_while(has_time).await;
+            let found = match state.map_err(|failure| refused(&failure, &doing))? {
+                StackState::Idle(description) => description,
+                StackState::Gone => return Ok(true),
+                StackState::Busy => break,
+            };
+            let status = found["StackStatus"].as_str().unwrap_or_default();
+
+            // What a macro has made of the template could not be deployed again.
+            let written = json!({ "StackName": stack, "TemplateStage": "Original" });
+            let response = self.ask("GetTemplate", written).await;
+            let response = response.map_err(|failure| refused(&failure, &doing))?;
+            let template = response["TemplateBody"].as_str().unwrap_or_default();
+            let template: Value =
+                serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
+            if find_resource_with_macro(&template).is_some() {
+                let message = "a function that belongs to it would be deleted with the stack";
+                return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
-            if !status.ends_with("_IN_PROGRESS") {
-                // What a macro has made of the template could not be deployed again.
-                let written = json!({ "StackName": stack, "TemplateStage": "Original" });
-                let response = self.ask("GetTemplate", written).await;
-                let response = response.map_err(|failure| refused(&failure, &doing))?;
-                let template = response["TemplateBody"].as_str().unwrap_or_default();
-                let template: Value =
-                    serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
-                if find_resource_with_macro(&template).is_some() {
-                    let message = "a function that belongs to it would be deleted with the stack";
-                    return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
-                }
-                let sent = if is_retained(&template) && status != "DELETE_FAILED" {
-                    self.driver(stack).delete().await
-                } else if is_updated || status == "DELETE_FAILED" {
-                    let operation = if is_updated { Operation::Update } else { Operation::Delete };
-                    Err(Failure::new(400, status, self.reason(stack, operation).await))
-                } else {
-                    is_updated = true;
-                    self.acting(stack).update_template(self.source(stack, &retained(&template)).await?).await
-                };
-                sent.map_err(|failure| refused(&failure, &doing))?;
-            }
+            let sent = if is_retained(&template) && status != "DELETE_FAILED" {
+                self.driver(stack).delete().await
+            } else if is_updated || status == "DELETE_FAILED" {
+                let operation = if is_updated { Operation::Update } else { Operation::Delete };
+                Err(Failure::new(400, status, self.reason(stack, operation).await))
+            } else {
+                is_updated = true;
+                self.acting(stack).update_template(self.source(stack, &retained(&template)).await?).await
+            };
+            sent.map_err(|failure| refused(&failure, &doing))?;
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
         Ok(false)

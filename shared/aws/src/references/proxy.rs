@@ -9,17 +9,13 @@ use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
 use cdkd_core::resource_types::Service;
 use cdkd_core::{Code, Error, Result};
-use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource};
+use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, StackState, TemplateSource};
 use serde_json::{Value, json};
 
 use crate::clients::failure::Failure;
-use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::store::stack::Session;
-use crate::system;
 
-/// The time between two polls of a stack that changes.
-const PAUSE: Duration = Duration::from_millis(500);
 /// The status of a stack that CloudFormation could not create.
 const NOT_CREATED: &str = "ROLLBACK_COMPLETE";
 
@@ -67,23 +63,19 @@ impl ProxyStack<'_> {
     /// Waits until CloudFormation does nothing to the stack, and reads it. Returns `None` if there is none.
     async fn find(&self) -> Result<Option<Found>> {
         let Session { invocation, key, .. } = self.session;
-        let description = loop {
-            let description = match self.ask("DescribeStacks", json!({})).await {
-                Ok(mut response) => response["Stacks"][0].take(),
-                Err(failure) if is_missing(&failure) => return Ok(None),
-                Err(failure) => return Err(self.failed(failure, "describe")),
-            };
-            match description["StackStatus"].as_str().unwrap_or_default() {
-                "DELETE_COMPLETE" => return Ok(None),
-                "REVIEW_IN_PROGRESS" => return Err(not_a_proxy(key)),
-                status if !status.ends_with("_IN_PROGRESS") => break description,
-                _ if invocation.left(self.margin) < PAUSE => {
-                    let message = format!("CloudFormation is still working on the proxy stack of {key}");
-                    return Err(Error::new(Code::ServiceUnavailable, message));
-                }
-                _ => system::sleep(PAUSE).await,
+        let state = self.driver().wait_while(|| !invocation.left(self.margin).is_zero()).await;
+        let description = match state.map_err(|failure| self.failed(failure, "describe"))? {
+            StackState::Idle(description) => description,
+            StackState::Gone => return Ok(None),
+            StackState::Busy => {
+                let message = format!("CloudFormation is still working on the proxy stack of {key}");
+                return Err(Error::new(Code::ServiceUnavailable, message));
             }
         };
+        if description["StackStatus"] == "REVIEW_IN_PROGRESS" {
+            return Err(not_a_proxy(key));
+        }
+
         // Remaining resources may have macros.
         let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await;
         let response = response.map_err(|failure| self.failed(failure, "read"))?;

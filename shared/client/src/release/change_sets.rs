@@ -3,14 +3,12 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_sdk_cloudformation::types::{
-    ChangeAction, ChangeSetStatus, EvaluationType, ExecutionStatus, Parameter, RequiresRecreation,
-    ResourceChange, ResourceChangeDetail, Stack,
+    ChangeAction, EvaluationType, Parameter, RequiresRecreation, ResourceChange, ResourceChangeDetail, Stack,
 };
 use cdkd_core::release::Deployed;
-use cdkd_http::stacks::{ChangeSetKind, StackSettings};
+use cdkd_http::stacks::{ChangeSetKind, ChangeSetState, StackSettings};
 use serde_json::Value;
 
-use super::stack::PAUSE;
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
@@ -62,25 +60,25 @@ impl ReleasedStack<'_> {
         change_set: &str,
         doing: &str,
     ) -> Result<std::result::Result<Vec<ResourceChange>, String>> {
+        let state = self.driver().wait_for_change_set(change_set, || true).await;
+        let refusal = match state.map_err(|failure| Error::of_failure(failure, doing))? {
+            ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => None,
+            ChangeSetState::Created(found) => {
+                Some(found["StatusReason"].as_str().unwrap_or_default().to_owned())
+            }
+            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => Some(reason),
+            ChangeSetState::Pending => Some("the change set is not complete".to_owned()),
+        };
+        if let Some(reason) = refusal {
+            return Ok(Err(self.explain(Some(change_set), reason).await));
+        }
+
         let mut changes = Vec::new();
         let mut next = None;
         loop {
             let found = self.api.describe_change_set().stack_name(&self.name).change_set_name(change_set);
             let found = found.include_property_values(true).set_next_token(next.clone()).send().await;
             let found = found.map_err(|error| Error::of_sdk(&error, doing))?;
-            let is_available = found.execution_status() == Some(&ExecutionStatus::Available);
-            match found.status() {
-                Some(ChangeSetStatus::CreateComplete) if is_available => {}
-                Some(ChangeSetStatus::CreateComplete | ChangeSetStatus::Failed) => {
-                    return Ok(Err(self
-                        .explain(Some(change_set), found.status_reason.unwrap_or_default())
-                        .await));
-                }
-                _ => {
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
-                }
-            }
             changes.extend(
                 found.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change),
             );

@@ -40,7 +40,8 @@ impl ReleasedStack<'_> {
             if !is_busy(status(&stack)) {
                 return Ok(Some(stack));
             }
-            tokio::time::sleep(PAUSE).await;
+            let waited = self.driver().wait().await;
+            waited.map_err(|failure| Error::of_failure(failure, &format!("describe the stack {self}")))?;
         }
     }
 

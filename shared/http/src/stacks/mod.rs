@@ -1,26 +1,21 @@
-//! Sends all requests that change a stack of CloudFormation, for the functions and for the client. Reads go through the SDK where a
-//! program has that anyway.
+//! Sends all requests that change a stack of CloudFormation and waits for their end, for the functions and for the client.
+//! Other reads go through the SDK where a program has that anyway.
 //!
 //! Source: AWS CloudFormation API Reference.
 
 mod change;
-
-use std::time::Duration;
+mod wait;
 
 use aws_config::SdkConfig;
-use aws_smithy_async::rt::sleep::AsyncSleep as _;
 use aws_types::service_config::ServiceConfigKey;
 use cdkd_core::name::Region;
 pub use cdkd_core::protocol::stack_status::StackMessage;
-use cdkd_core::protocol::stack_status::is_busy;
 use serde_json::Value;
 
 pub use self::change::{ChangeSetKind, OnFailure, StackSettings, TemplateSource, UpdateOptions};
 use self::change::{Form, field, list};
+pub use self::wait::{ChangeSetState, StackState};
 use crate::Failure;
-
-/// The time between two polls.
-const PAUSE: Duration = Duration::from_millis(500);
 
 impl Failure {
     /// Says what a refusal of CloudFormation means.
@@ -149,21 +144,6 @@ impl StackDriver {
             }
             Err(failure) if failure.stack_message() == StackMessage::NoSuchStack => Ok(Value::Null),
             Err(failure) => Err(failure),
-        }
-    }
-
-    /// Waits until CloudFormation does nothing to the stack, and returns its status. One that does not exist is `DELETE_COMPLETE`.
-    pub async fn wait(&self) -> Result<String, Failure> {
-        loop {
-            let found = self.describe().await?;
-            let status = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
-            if !is_busy(status) {
-                return Ok(status.to_owned());
-            }
-
-            if let Some(timer) = self.config.sleep_impl() {
-                timer.sleep(PAUSE).await;
-            }
         }
     }
 

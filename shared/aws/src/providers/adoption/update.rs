@@ -4,30 +4,27 @@
 //! [some parameters](pins) get a new value with each update. So a change set has to show that no property changes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{
-    ChangeAction, ChangeSetStatus, EvaluationType, Parameter, ResourceAttribute, ResourceChange,
-    ResourceChangeDetail, Stack,
+    ChangeAction, EvaluationType, Parameter, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
 };
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::name::Region;
 use cdkd_core::run::Run;
 use cdkd_core::template::for_cloudformation::{is_no_change, pins, probes, retained, texts};
 use cdkd_core::{Code, Error, Result};
-use cdkd_http::stacks::{ChangeSetKind, StackDriver, StackSettings, TemplateSource, UpdateOptions};
+use cdkd_http::stacks::{
+    ChangeSetKind, ChangeSetState, StackDriver, StackSettings, TemplateSource, UpdateOptions,
+};
 use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
 
 use super::{IN_FLIGHT, describe, fetched, nested, of_sdk, policy, resources, template};
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::CloudFormation;
+use crate::settings;
 use crate::tasks::try_concurrently;
-use crate::{settings, system};
-
-/// The time between two polls of a change set.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// An update of one stack.
 pub(super) struct Update<'u> {
@@ -209,10 +206,18 @@ impl Update<'_> {
             Ok(id) => id,
             Err(failure) => return self.refusal(failure).map(Preview::Refused),
         };
-        let previewed = match changes(self.client, self.id(), &change_set).await? {
-            Ok(previewed) => previewed,
-            Err(Refusal(reason)) => return Ok(Preview::Refused(self.explain(&change_set, reason).await)),
+
+        let state = self.driver().wait_for_change_set(&change_set, || true).await;
+        let previewed = match state.map_err(|failure| failure.into_error(&self.doing()))? {
+            ChangeSetState::Failed { reason } => {
+                return Ok(Preview::Refused(self.explain(&change_set, reason).await));
+            }
+            ChangeSetState::NoChanges { .. } => Vec::new(),
+            ChangeSetState::Created(_) | ChangeSetState::Pending => {
+                changes(self.client, self.id(), &change_set).await?
+            }
         };
+
         let changed: Vec<String> =
             previewed.iter().flat_map(|change| changed_properties(change, template)).collect();
         if changed.is_empty() {
@@ -260,12 +265,8 @@ impl Update<'_> {
     }
 }
 
-/// Waits for a change set, and returns what it would change.
-async fn changes(
-    client: &Client,
-    stack_id: &str,
-    change_set: &str,
-) -> Result<Result<Vec<ResourceChange>, Refusal>> {
+/// Returns what a change set would change.
+async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Vec<ResourceChange>> {
     let mut changes = Vec::new();
     let mut next = None;
     loop {
@@ -273,23 +274,11 @@ async fn changes(
         let page = page.set_next_token(next.clone()).send().await;
         let page =
             page.map_err(|error| of_sdk(&error, &format!("read what an update of `{stack_id}` changes")))?;
-        let reason = page.status_reason().unwrap_or_default();
-        match page.status() {
-            Some(ChangeSetStatus::CreateComplete) => {}
-            Some(ChangeSetStatus::Failed) if reason.contains("didn't contain changes") => {
-                return Ok(Ok(changes));
-            }
-            Some(ChangeSetStatus::Failed) => return Ok(Err(Refusal(reason.to_owned()))),
-            _ => {
-                system::sleep(PAUSE).await;
-                continue;
-            }
-        }
         changes
             .extend(page.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change));
         next = page.next_token;
         if next.is_none() {
-            return Ok(Ok(changes));
+            return Ok(changes);
         }
     }
 }
