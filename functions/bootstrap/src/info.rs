@@ -54,7 +54,8 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     let regions = regions(invocation).await?;
     let info = StorageInfo {
         message: message(&regions),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: cdkd_version::VERSION.to_owned(),
+        commit: Some(cdkd_version::COMMIT.to_owned()),
         state_bucket: settings.state_bucket.clone(),
         prefix: settings.prefix.clone(),
         region: described["region"].as_str().unwrap_or_default().to_owned(),

@@ -146,6 +146,7 @@ impl Findings {
         }
 
         let response = ExecutionOutput {
+            cdkd_version: Some(cdkd_version::RELEASE.to_owned()),
             outcome: Outcome::Planned,
             stacks: summaries.clone(),
             notices: first_items(&notices),
@@ -176,6 +177,7 @@ impl Findings {
         invocation.runs.write_text(&run.document(TEXT), text).await?;
 
         let whole = RunResult {
+            cdkd_version: Some(cdkd_version::RELEASE.to_owned()),
             run: run.without_documents(),
             response: Some(response.clone()),
             outcome: Outcome::Planned,

@@ -73,3 +73,20 @@ fn a_handler_that_has_timed_out_shows_its_log() {
     failed.refused("ProvisioningFailed");
     run(world.aws.api(), &["logs", failed.name()]).shows("  | connecting to the database");
 }
+
+#[test]
+fn the_command_the_functions_and_a_run_name_one_version_and_commit() {
+    let world = world();
+    let api = world.aws.api();
+    let shown = run(api, &["--version"]).result;
+    let release = shown.trim().strip_prefix("cdkdctl ").unwrap();
+    assert!(release.starts_with(concat!(env!("CARGO_PKG_VERSION"), " (")), "{shown}");
+
+    let findings = run(api, &["doctor"]).result;
+    assert!(findings.contains(&format!("the functions have version {release}, like cdkdctl")), "{findings}");
+
+    let deployed =
+        world.deploy(Stack::with("NamesItsVersion", &json!({ "Q": { "Type": "AWS::SQS::Queue" } })));
+    assert_eq!(deployed.output()["cdkdVersion"], release);
+    assert_eq!(world.result(&deployed)["cdkdVersion"], release);
+}

@@ -535,10 +535,10 @@ fn l7_the_record_is_read_under_the_lock() {
     }
 }
 
-/// Returns a stack with 500 resources. Every tenth refers to the one ten places before it.
+/// Returns a stack with one resource more than CloudFormation allows. Every tenth refers to the one ten places before it.
 fn many(name: &str, secret: &str) -> Stack {
     let mut resources = json!({});
-    for number in 0..500 {
+    for number in 0..501 {
         let mut value = json!(format!("{secret}-{number}"));
         if number % 10 == 0 && number > 0 {
             value = json!({ "Fn::Sub": format!("{secret}-${{P{}}}", number - 10) });
@@ -557,7 +557,7 @@ fn check_run(world: &World, what: &str, run: &Run, mark: u64, secret: &str) {
     assert!(run.outcome.succeeded(), "{}", run.outcome);
     assert!(!run.says(secret), "F1: a property value stands in the history");
     println!(
-        "500 resources, {what}: {:.1} s, {} events, {} requests, largest payload {} bytes",
+        "501 resources, {what}: {:.1} s, {} events, {} requests, largest payload {} bytes",
         run.seconds,
         run.history.len(),
         world.since(mark).len(),
@@ -566,13 +566,13 @@ fn check_run(world: &World, what: &str, run: &Run, mark: u64, secret: &str) {
 }
 
 #[test]
-fn f1_500_resources_pass_with_small_payloads_and_no_values() {
+fn f1_501_resources_pass_with_small_payloads_and_no_values() {
     let world = world();
     let secret = "Pl4nted";
     let mark = world.mark();
     let run = world.try_deploy(many("Many", secret));
     check_run(&world, "created", &run, mark, secret);
-    assert_eq!(world.record("Many")["resources"].as_object().unwrap().len(), 500);
+    assert_eq!(world.record("Many")["resources"].as_object().unwrap().len(), 501);
     assert!(run.outcome.output.as_ref().unwrap().to_string().len() < 4096, "F8: the answer is small");
     assert!(run.history.len() < 500, "{} events", run.history.len());
     world.check_put_down("Many");
@@ -603,7 +603,7 @@ fn f8_an_answer_is_small_and_the_long_lists_are_in_the_result() {
     let answer = run.output();
     assert!(answer.to_string().len() < 4096, "{answer}");
     let keys: Vec<&str> = answer.as_object().unwrap().keys().map(String::as_str).collect();
-    assert_eq!(keys, ["outcome", "stacks", "notices", "warnings", "result"]);
+    assert_eq!(keys, ["outcome", "stacks", "notices", "warnings", "result", "cdkdVersion"]);
     assert!(!run.says("v4lue"), "outputs are no payload");
     assert_eq!(world.result(&run)["stacks"][0]["outputs"].as_object().unwrap().len(), 150);
     assert_eq!(world.aws.result(&answer).unwrap().unwrap(), world.result(&run));

@@ -168,7 +168,13 @@ pub(crate) async fn abort_all(
 
     if !summaries.is_empty() {
         let stacks = summaries.iter().cloned().zip(reports).collect();
-        write_result(invocation, run, config, &Ending { run, config, stacks }.failed(cause)).await?;
+        write_result(
+            invocation,
+            run,
+            config,
+            &Ending { run, config, stacks, cdkd_version: cdkd_version::RELEASE }.failed(cause),
+        )
+        .await?;
     }
     Ok(summaries)
 }

@@ -80,7 +80,7 @@ async fn conclude(
     error: Option<CaughtError>,
 ) -> Result<FinishResponse> {
     let parts = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
-    let ending = Ending { run, config: Some(config), stacks: parts };
+    let ending = Ending { run, config: Some(config), stacks: parts, cdkd_version: cdkd_version::RELEASE };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
         let error = Box::pin(alarm_monitoring::report(invocation, run, error, summaries)).await?;
         let error = with_published_stacks(run, summaries, error);

@@ -10,6 +10,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::steps::rules::can_match_stack;
 use cdkd_core::text::{one_line, several};
 use cdkd_core::timestamp::Timestamp;
+use cdkd_version::RELEASE;
 use serde_json::{Value, json};
 
 use crate::account::connect;
@@ -47,7 +48,8 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     }
     let client = connect(config, terminal).await?;
     let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
-    let mut findings = vec![Finding::healthy(place)];
+    let mut findings =
+        vec![Finding::healthy(place), Finding::healthy(format!("cdkdctl has version {RELEASE}"))];
     let installation = client.installation().await?;
     findings.push(of_stack(installation.as_ref()));
     if let Some(installation) = &installation {
@@ -188,15 +190,24 @@ fn of_stack(installation: Option<&Installation>) -> Finding {
     }
 }
 
-/// Reads the response of `cdkd-bootstrap` about the state bucket and asset storage.
+/// Other versions work together, so a difference fails no pipeline.
+fn of_version(version: &str, commit: Option<&str>) -> Finding {
+    let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
+    if installed == RELEASE {
+        return Finding::healthy(format!("the functions have version {installed}, like cdkdctl"));
+    }
+    Finding::healthy(format!(
+        "the functions have version {installed}, which differs from cdkdctl {RELEASE}; run `cdkdctl upgrade` with the newer of the two"
+    ))
+}
+
+/// Reads the response of `cdkd-bootstrap` about its version, the state bucket and asset storage.
 fn of_info(
-    StorageInfo { version, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
+    StorageInfo { version, commit, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
 ) -> Vec<Finding> {
-    let message = format!(
-        "the functions have version {version}; `{state_bucket}` has the records of {}",
-        several(stacks, "stack")
-    );
-    let mut findings = vec![Finding::healthy(message)];
+    let records = format!("`{state_bucket}` has the records of {}", several(stacks, "stack"));
+    let mut findings = vec![of_version(&version, commit.as_deref()), Finding::healthy(records)];
+
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");
         let message = format!(
@@ -248,8 +259,13 @@ mod tests {
         });
         let findings = of_info(StorageInfo::read(&info).unwrap());
         let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
-        assert_eq!(told, [true, false, true, false, false]);
-        assert!(findings[3].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[3].message);
+        assert_eq!(told, [true, true, false, true, false, false]);
+        assert!(
+            findings[0].message.contains("1.0.0 (unknown), which differs from cdkdctl"),
+            "{}",
+            findings[0].message
+        );
+        assert!(findings[4].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[4].message);
         assert!(!of_stack(None).is_healthy);
         assert!(StorageInfo::read(&json!({ "assets": 5 })).is_err());
     }

@@ -77,7 +77,7 @@ use crate::terminal::Terminal;
 
 /// Deploys AWS CDK apps with the cdkd in your AWS account
 #[derive(Parser)]
-#[command(name = "cdkdctl", version)]
+#[command(name = "cdkdctl", version = cdkd_version::RELEASE)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

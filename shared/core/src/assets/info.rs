@@ -13,6 +13,8 @@ use crate::error::{Cause, Code, Error, Result};
 pub struct StorageInfo {
     pub message: String,
     pub version: String,
+    /// Version 0.1.0 does not tell its commit.
+    pub commit: Option<String>,
     pub state_bucket: String,
     pub prefix: String,
     pub region: String,

@@ -63,7 +63,7 @@ pub struct Report {
 impl Report {
     pub fn new(client: &Client, installation: &Installation) -> Self {
         let mut facts = vec![
-            ("cdkdctl", format!("{} on {OS} {ARCH}", env!("CARGO_PKG_VERSION"))),
+            ("cdkdctl", format!("{} on {OS} {ARCH}", cdkd_version::RELEASE)),
             ("region", client.region.to_string()),
         ];
         for name in ["ArtifactPrefix", "Architecture", "MemorySize", "PermissionDelay", "ServiceCalls"] {

@@ -166,7 +166,7 @@ mod tests {
         let stacks = reports
             .into_iter()
             .map(|(stack, outcome, report)| (StackSummary::new(&key(stack), outcome), Some(report)));
-        let ending = Ending { run: &run, config: None, stacks: stacks.collect() };
+        let ending = Ending { run: &run, config: None, stacks: stacks.collect(), cdkd_version: "" };
         let error = Cause::from(&Error::new(Code::ProvisioningFailed, "secret"));
         (ending.failed(error), levels.iter().map(level).collect())
     }

@@ -154,6 +154,9 @@ pub struct ExecutionOutput {
     pub refusals: Vec<Cause>,
     /// Only in the dry run of a destroy: what a real one would do.
     pub destroy: Option<DestroyOutlook>,
+    /// The version and the commit of the functions. Version 0.1.0 has left it out.
+    #[serde(rename = "cdkdVersion")]
+    pub cdkd_version: Option<String>,
 }
 
 /// The document `result.json`: the complete result of a run.
@@ -178,6 +181,9 @@ pub struct RunResult {
     pub destroy: Option<DestroyOutlook>,
     /// Only failed runs have one.
     pub error: Option<Cause>,
+    /// The version and the commit of the functions. Version 0.1.0 has left it out.
+    #[serde(rename = "cdkdVersion")]
+    pub cdkd_version: Option<String>,
 }
 
 document!(RunResult, "result.json", run.execution);
@@ -220,6 +226,7 @@ pub struct Ending<'a> {
     /// `None` if `run.json` was not written, or was changed since.
     pub config: Option<&'a RunConfig>,
     pub stacks: Vec<(StackSummary, Option<StackReport>)>,
+    pub cdkd_version: &'a str,
 }
 
 impl Ending<'_> {
@@ -238,6 +245,7 @@ impl Ending<'_> {
             plan_id: None,
             refusals: Vec::new(),
             destroy: None,
+            cdkd_version: Some(self.cdkd_version.to_owned()),
         };
         (response.clone(), self.result(Some(response), None))
     }
@@ -265,6 +273,7 @@ impl Ending<'_> {
             shown: None,
             plans: None,
             destroy: None,
+            cdkd_version: Some(self.cdkd_version.to_owned()),
             error,
         }
     }
@@ -434,7 +443,9 @@ mod tests {
             stacks[29].1 = Some(StackReport { warnings: warnings(10..30), error, ..StackReport::default() });
             stacks
         };
-        let (response, result) = Ending { run: &run, config: None, stacks: stacks() }.succeeded();
+        let (response, result) =
+            Ending { run: &run, config: None, stacks: stacks(), cdkd_version: "1.0.0 (1a2b3c4d)" }
+                .succeeded();
         assert_eq!((response.outcome, response.result.as_str()), (Outcome::Unchanged, "runs/e/result.json"));
         assert_eq!((&response.stacks, response.warnings.len()), (&summaries, 20));
         assert_eq!((result.warnings.len(), result.response.as_ref()), (30, Some(&response)), "each once");
@@ -446,7 +457,10 @@ mod tests {
         assert_eq!(json!(result)["stacks"][29]["error"]["code"], "ProvisioningFailed");
 
         let cause = Cause::from(&Error::new(Code::InternalError, "m"));
-        let failed = json!(Ending { run: &run, config: None, stacks: stacks() }.failed(cause));
+        let failed = json!(
+            Ending { run: &run, config: None, stacks: stacks(), cdkd_version: "1.0.0 (1a2b3c4d)" }
+                .failed(cause)
+        );
         assert_eq!(
             (&failed["outcome"], &failed["error"]["code"]),
             (&json!("failed"), &json!("InternalError"))
