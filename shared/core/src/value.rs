@@ -605,7 +605,10 @@ fn reason_from_document(value: &Value) -> Option<Reason> {
 
 /// Whether two stored values are equal. Numbers are compared by value, so `1` equals `1.0`, and the order of
 /// keys does not matter (requirement E6).
-pub fn same(left: &Value, right: &Value) -> bool {
+///
+/// `60` and `"60"` differ here. To compare properties as CloudFormation does, use
+/// [`loosely_equal`](crate::schema::loosely_equal).
+pub fn strictly_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(a), Value::Number(b)) => {
             // Integers are not compared as floats, because different integers above 2^53 may become the same
@@ -613,9 +616,11 @@ pub fn same(left: &Value, right: &Value) -> bool {
             let whole = |number: &Number| number.is_i64() || number.is_u64();
             a == b || (!(whole(a) && whole(b)) && a.as_f64().is_some() && a.as_f64() == b.as_f64())
         }
-        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b)),
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| strictly_equal(a, b))
+        }
         (Value::Object(a), Value::Object(b)) => {
-            a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| same(a, b)))
+            a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| strictly_equal(a, b)))
         }
         (a, b) => a == b,
     }
@@ -700,7 +705,7 @@ mod tests {
             (json!({"a": null}), json!({}), false),
         ];
         for (left, right, expected) in table {
-            assert_eq!(same(&left, &right), expected, "{left} {right}");
+            assert_eq!(strictly_equal(&left, &right), expected, "{left} {right}");
         }
     }
 

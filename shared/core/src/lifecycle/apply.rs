@@ -571,12 +571,12 @@ fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bo
     let differences = compare(&target.schema, &deployed(state), None, live);
     state.attempted().any(|(name, attempted)| {
         let has = |list: &Value, item: &Value| {
-            list.as_array().is_some_and(|list| list.iter().any(|other| schema::same(other, item)))
+            list.as_array().is_some_and(|list| list.iter().any(|other| schema::loosely_equal(other, item)))
         };
         let mut items = attempted.as_array().into_iter().flatten();
         let is_added = items.any(|item| has(&live[name], item) && !has(&target.desired[name], item));
         let is_set = live.get(name).is_some_and(|value| {
-            schema::same(value, attempted) && !schema::same(value, &target.desired[name])
+            schema::loosely_equal(value, attempted) && !schema::loosely_equal(value, &target.desired[name])
         });
         is_added || is_set || changed_properties(&differences.deployed).any(|changed| changed == name)
     })

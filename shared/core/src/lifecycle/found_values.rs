@@ -79,7 +79,7 @@ fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live
     }
 
     let default = default_of(schema, state, name)?;
-    if schema::same(value, &default) { None } else { Some(value.clone()) }
+    if schema::loosely_equal(value, &default) { None } else { Some(value.clone()) }
 }
 
 /// Lets a patch that returns to an earlier deploy set the values that were found, where it would remove or reset their properties.

@@ -136,7 +136,7 @@ impl Engine<'_> {
             let kept = update_route::irremovable(&target.schema, state.properties(), &target.desired);
             after.change_own(|own| own.residue.set_items(kept));
         }
-        if schema::same(&before, &target.placeholders.stored(&desired)) {
+        if schema::loosely_equal(&before, &target.placeholders.stored(&desired)) {
             return self.change(vec![put(target.address, after)]).await.map(Attempt::Sent);
         }
 

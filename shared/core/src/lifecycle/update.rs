@@ -230,7 +230,7 @@ impl Engine<'_> {
     ) {
         let id = target.address;
         let may_stay = |name: &String| {
-            target.goes_back || schema::same(&state.properties()[name], &target.desired[name])
+            target.goes_back || schema::loosely_equal(&state.properties()[name], &target.desired[name])
         };
 
         patch.retain(|operation| {

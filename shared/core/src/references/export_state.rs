@@ -19,7 +19,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey, StackName};
 use crate::state::Record;
 use crate::state::lock::Lock;
-use crate::value::same;
+use crate::value::strictly_equal;
 
 /// Moves exports from what is published to `withdrawing`, before a scan for their consumers. Returns their names.
 ///
@@ -118,7 +118,7 @@ pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[ExportName])
 pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
-        let stays = published.outputs.get(&name).is_some_and(|new| same(new, &value));
+        let stays = published.outputs.get(&name).is_some_and(|new| strictly_equal(new, &value));
         if !stays && untraced.iter().any(|held| held.is(ExportName::borrowed(&name), &value)) {
             remember(&mut superseded, ExportName::borrowed(&name), &value);
         }
@@ -298,7 +298,7 @@ pub(crate) fn recheck_export(
         Producer::NotModified => return Ok(()),
         Producer::Gone => "cdkd no longer manages the stack",
         Producer::Now(record) => match record.export(name) {
-            Some(now) if same(&now, value) => return Ok(()),
+            Some(now) if strictly_equal(&now, value) => return Ok(()),
             Some(_) => "its value has changed since it was read",
             None if record.withdrawing().contains_key(name) => {
                 "a run is removing it, or a destroy has failed half way"

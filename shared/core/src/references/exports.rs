@@ -19,7 +19,7 @@ use crate::name::{ExportName, LogicalId};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record};
 use crate::template::{ChangeLikelihood, OutputValue};
-use crate::value::{Node, same};
+use crate::value::{Node, strictly_equal};
 
 /// What a template publishes. Some values may not be known yet.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -141,7 +141,9 @@ impl OutputEntries {
         let has_same_values = self.entries.len() == outputs.len()
             && self.entries.iter().all(|(key, entry)| {
                 let stored = entry.value.stored().ok();
-                outputs.get(key).is_some_and(|known| stored.is_some_and(|stored| same(&stored, known)))
+                outputs
+                    .get(key)
+                    .is_some_and(|known| stored.is_some_and(|stored| strictly_equal(&stored, known)))
             });
         let exported: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
         let names = self.export_names().cloned().collect();
@@ -318,7 +320,7 @@ pub fn difference(
             Why::Names(id.to_owned())
         } else {
             let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
-            let same = stored.is_some_and(|stored| same(&stored, value));
+            let same = stored.is_some_and(|stored| strictly_equal(&stored, value));
             // An earlier run may have replaced the resource, and ended before it published the new value.
             let replaced = references.of(name).find(|id| doomed.logical_ids().any(|old| old == *id));
             let replaced = if origins::find(origins, name, value).is_none() { replaced } else { None };

@@ -14,7 +14,7 @@ use super::extract::RecordReferences;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::timestamp::Timestamp;
-use crate::value::same;
+use crate::value::strictly_equal;
 
 /// The format version of the index that cdkd writes, and the only one that it reads.
 pub(crate) const INDEX_VERSION: u64 = 1;
@@ -200,9 +200,9 @@ impl Index {
             other
                 .exports
                 .get(name)
-                .is_some_and(|other| other == entry || same(&json!(**other), &json!(**entry)))
+                .is_some_and(|other| other == entry || strictly_equal(&json!(**other), &json!(**entry)))
         };
-        same(&without(self), &without(other))
+        strictly_equal(&without(self), &without(other))
             && self.exports.len() == other.exports.len()
             && self.exports.iter().all(has_the_same)
     }

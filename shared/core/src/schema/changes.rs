@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{PropertyPath, TypeSchema, same};
+use super::{PropertyPath, TypeSchema, loosely_equal};
 use crate::resource_types::facts;
 
 /// Returns the top-level properties that differ: first those in `desired`, in their order, then those that
@@ -11,8 +11,9 @@ pub fn changed(before: &Value, desired: &Value) -> Vec<String> {
     let nothing = Map::new();
     let before = before.as_object().unwrap_or(&nothing);
     let desired = desired.as_object().unwrap_or(&nothing);
-    let differs =
-        desired.iter().filter(|(key, value)| !before.get(*key).is_some_and(|known| same(known, value)));
+    let differs = desired
+        .iter()
+        .filter(|(key, value)| !before.get(*key).is_some_and(|known| loosely_equal(known, value)));
     let goes = before.keys().filter(|key| !desired.contains_key(*key));
     differs.map(|(key, _)| key).chain(goes).cloned().collect()
 }

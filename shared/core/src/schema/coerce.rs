@@ -118,7 +118,7 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    use super::super::{lookup, same, type_names};
+    use super::super::{lookup, loosely_equal, type_names};
     use super::*;
 
     /// Creates a number that keeps the digits of the text.
@@ -224,7 +224,7 @@ mod tests {
             let mut coerced = properties.clone();
             coerce(&schema, &mut coerced);
             assert_eq!(coerced, want, "{type_name} {properties}");
-            assert!(same(&properties, &coerced), "{type_name} {properties}");
+            assert!(loosely_equal(&properties, &coerced), "{type_name} {properties}");
         }
     }
 
@@ -352,7 +352,7 @@ mod tests {
             let before = fill(&objects, ":0", 5, &mut scalars.into_iter().cycle());
             let mut once = before.clone();
             coerce(&schema, &mut once);
-            prop_assert!(same(&normalized(before.clone()), &normalized(once.clone())), "{before} {once}");
+            prop_assert!(loosely_equal(&normalized(before.clone()), &normalized(once.clone())), "{before} {once}");
             let mut twice = once.clone();
             coerce(&schema, &mut twice);
             prop_assert_eq!(once, twice);

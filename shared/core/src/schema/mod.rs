@@ -41,7 +41,7 @@ pub use expand::{expand, is_custom, is_expanded};
 pub(crate) use expand::{expanded_reference, may_replace_on_update};
 pub use name::NameRule;
 pub(crate) use name::{NameSeed, physical_name};
-pub use path::{PropertyPath, same};
+pub use path::{PropertyPath, loosely_equal};
 pub(crate) use reference::{
     ADDED_LATER, DefaultDeletion, default_deletion_policy, identifier_after_update, identifier_with,
     is_compound_identifier, minted_secrets, names_minted_secrets, refers_by_property,

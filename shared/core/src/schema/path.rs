@@ -54,7 +54,7 @@ impl PropertyPath {
     }
 
     /// Whether the values at this path differ between two models. A change beside them, in the same object or
-    /// list item, does not count (requirement T7). `null` counts as absent. See [`same`] for other values.
+    /// list item, does not count (requirement T7). `null` counts as absent. See [`loosely_equal`] for other values.
     pub fn differs(&self, old: &Value, new: &Value) -> bool {
         differs(&self.0, Some(old), Some(new))
     }
@@ -75,11 +75,15 @@ impl fmt::Display for PropertyPath {
 /// Whether CloudFormation treats two values as the same. Scalars are compared by their texts, because
 /// templates and parameters may have `60` or `"60"`, `true` or `"true"`. Numbers are also compared by value,
 /// so `1` is the same as `1.0`. The order matters in lists, but not in objects.
-pub fn same(a: &Value, b: &Value) -> bool {
+///
+/// [`strictly_equal`](crate::value::strictly_equal) tells `60` and `"60"` apart.
+pub fn loosely_equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
-        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b)),
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| loosely_equal(a, b))
+        }
         (Value::Object(a), Value::Object(b)) => {
-            a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| same(a, b)))
+            a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| loosely_equal(a, b)))
         }
         (Value::Number(a), Value::Number(b)) => {
             a == b || (!(a.is_i64() && b.is_i64()) && equal_as_floats(a, b))
@@ -110,7 +114,7 @@ fn differs(path: &[String], old: Option<&Value>, new: Option<&Value>) -> bool {
     let new = new.filter(|value| !value.is_null());
     let Some((segment, rest)) = path.split_first() else {
         return match (old, new) {
-            (Some(old), Some(new)) => !same(old, new),
+            (Some(old), Some(new)) => !loosely_equal(old, new),
             (old, new) => old.is_some() != new.is_some(),
         };
     };

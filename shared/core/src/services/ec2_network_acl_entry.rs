@@ -11,7 +11,7 @@ use super::{
 };
 use crate::json::scalar;
 use crate::resource_types::Service::Ec2;
-use crate::schema::same;
+use crate::schema::loosely_equal;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::EC2::NetworkAclEntry",
@@ -67,7 +67,7 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
         let there = if calls.task.again { find(calls, &identifier)? } else { None };
         let wanted = small_initials(&input);
         let is_same = |there: &Value| {
-            wanted.iter().all(|(name, value)| name == "networkAclId" || same(&there[name], value))
+            wanted.iter().all(|(name, value)| name == "networkAclId" || loosely_equal(&there[name], value))
         };
         if !there.as_ref().is_some_and(is_same) {
             return Err(made_by_others());
@@ -97,8 +97,9 @@ fn find(calls: &mut Calls<'_>, identifier: &str) -> Step<Option<Value>> {
     let (acl, number, egress) = place(identifier)?;
     let input = json!({ "NetworkAclIds": [acl] });
     let found = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[NO_ACL])?;
-    let wanted =
-        |entry: &Value| same(&entry["ruleNumber"], &json!(number)) && same(&entry["egress"], &json!(egress));
+    let wanted = |entry: &Value| {
+        loosely_equal(&entry["ruleNumber"], &json!(number)) && loosely_equal(&entry["egress"], &json!(egress))
+    };
     Ok(found.and_then(|found| items(&found["networkAclSet"][0], "entrySet").into_iter().find(wanted)))
 }
 

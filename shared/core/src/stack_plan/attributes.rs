@@ -10,7 +10,7 @@ use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::{GIVEN_NAME, ResourceState};
 use crate::template::ChangeLikelihood;
-use crate::value::{MASK, Node, same};
+use crate::value::{MASK, Node, strictly_equal};
 
 /// The endings of attributes that say where a resource is, or what it is called.
 const LOCATORS: &[&str] = &[
@@ -102,7 +102,8 @@ impl Update {
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
             return Outlook::Stays;
         }
-        if before.get(name).is_some_and(|property| value.is_none_or(|value| same(value, property))) {
+        if before.get(name).is_some_and(|property| value.is_none_or(|value| strictly_equal(value, property)))
+        {
             return match self.desired.get(name) {
                 _ if self.changed.iter().all(|changed| changed != name) => {
                     self.likelihood.map_or(Outlook::Stays, Outlook::MayChange)

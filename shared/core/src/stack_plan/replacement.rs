@@ -8,7 +8,7 @@ use crate::name::ResourceType;
 use crate::provider::ProviderKind;
 use crate::provider::single_resource_stack::{is_only_a_note, known_name};
 use crate::resource_types::facts;
-use crate::schema::{self, PropertyPath, TypeSchema, changed, same};
+use crate::schema::{self, PropertyPath, TypeSchema, changed, loosely_equal};
 use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
@@ -177,7 +177,7 @@ pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Valu
         return Vec::new();
     }
     let kept = |path: &PropertyPath| {
-        path.first(desired).is_some_and(|new| path.first(before).is_some_and(|old| same(old, new)))
+        path.first(desired).is_some_and(|new| path.first(before).is_some_and(|old| loosely_equal(old, new)))
     };
     if let Some(naming) = &schema.name {
         let name = PropertyPath::new([naming.property.clone()]);

@@ -40,7 +40,7 @@ pub(crate) fn changed_generator(
     desired: &Value,
 ) -> Option<&'static str> {
     let name = facts(type_name).generator?;
-    (!schema::same(&before[name], desired.get(name)?)).then_some(name)
+    (!schema::loosely_equal(&before[name], desired.get(name)?)).then_some(name)
 }
 
 /// Returns the property because of which a step replaces the whole value of a secret, with the fields that people have filled in.
@@ -54,7 +54,7 @@ pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
 
     // A value that follows other resources is not one that people fill in.
     let edited = step.desired.get(NAME).filter(|value| !has_unknown(value));
-    if edited.is_some_and(|value| !schema::same(&earlier[NAME], value)) {
+    if edited.is_some_and(|value| !schema::loosely_equal(&earlier[NAME], value)) {
         return Some(NAME);
     }
     generates_new_value(step)

@@ -10,7 +10,7 @@ use crate::digest::Digest;
 use crate::name::ResourceType;
 use crate::resource_types::{Snapshot, snapshot};
 use crate::schedule::reachable;
-use crate::schema::same;
+use crate::schema::loosely_equal;
 use crate::state::{Record, ResourceState};
 
 /// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
@@ -256,7 +256,7 @@ impl<'c> Capture<'c> {
         let mut freshness = Freshness::Current;
         for step in steps.iter().filter(is_source) {
             let is_same = |old: &ResourceState| {
-                same(&self.captured(old.properties().clone()), &self.captured(step.desired.clone()))
+                loosely_equal(&self.captured(old.properties().clone()), &self.captured(step.desired.clone()))
             };
             match step.operation {
                 Operation::Note => {}

@@ -9,7 +9,7 @@ use crate::json::listed;
 use crate::name::ResourceType;
 use crate::provider::{Fault, Intent};
 use crate::resource_types::{PatchFailure, facts, has_working_updates, known_failure};
-use crate::schema::{self, PropertyPath, TypeSchema, same};
+use crate::schema::{self, PropertyPath, TypeSchema, loosely_equal};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::services;
 use crate::state::ResourceState;
@@ -154,7 +154,9 @@ pub(crate) fn deviating_properties(
 
     for name in state.changed_by_hand() {
         // After a failed delete, all properties count as changed.
-        if same(&live[name], &desired[name]) || !same(&state.properties()[name], &desired[name]) {
+        if loosely_equal(&live[name], &desired[name])
+            || !loosely_equal(&state.properties()[name], &desired[name])
+        {
             continue;
         }
         if fixed_paths(schema).any(|fixed| fixed.top() == name) {
@@ -176,8 +178,8 @@ pub(crate) fn deviating_properties(
 
     for (name, attempted) in state.attempted() {
         let is_readable = schema.write_only.iter().all(|path| path.top() != name);
-        let is_confirmed = is_readable && same(&live[name], &desired[name]);
-        if is_confirmed || !same(&state.properties()[name], &desired[name]) {
+        let is_confirmed = is_readable && loosely_equal(&live[name], &desired[name]);
+        if is_confirmed || !loosely_equal(&state.properties()[name], &desired[name]) {
             continue;
         }
         match attempted {
@@ -191,7 +193,7 @@ pub(crate) fn deviating_properties(
 /// Returns a value that differs from the recorded one where the live one does, and has none of its texts.
 fn with_deviations(recorded: &Value, live: &Value) -> Value {
     match recorded {
-        _ if live.is_null() || same(recorded, live) => recorded.clone(),
+        _ if live.is_null() || loosely_equal(recorded, live) => recorded.clone(),
         _ if can_be_recorded(live) => live.clone(),
         Value::Object(members) => members
             .iter()

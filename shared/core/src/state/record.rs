@@ -20,7 +20,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::{ExportName, RecordKey, Region, RoleArn};
 use crate::schema;
 use crate::timestamp::Timestamp;
-use crate::value::same;
+use crate::value::strictly_equal;
 
 /// The version of the records that cdkd writes.
 pub(crate) const CURRENT_VERSION: u64 = 9;
@@ -466,7 +466,7 @@ impl Record {
         let is_output = |name: &str, value: &Value| {
             !is_export(name)
                 || name.chars().all(|letter| letter.is_ascii_alphanumeric())
-                    && !all.iter().any(|(other, twin)| !is_export(other) && same(twin, value))
+                    && !all.iter().any(|(other, twin)| !is_export(other) && strictly_equal(twin, value))
         };
         all.clone().into_iter().filter(|(name, value)| is_output(name, value)).collect()
     }
@@ -547,12 +547,14 @@ impl Record {
     pub fn says_the_same(&self, other: &Record) -> bool {
         // Most records are equal or differ in a resource, which shows without serializing them.
         let has_resource = |(id, state): (&ResourceAddress, &ResourceState)| {
-            other.view(id).is_some_and(|other| other == state || same(&other.to_value(), &state.to_value()))
+            other
+                .view(id)
+                .is_some_and(|other| other == state || strictly_equal(&other.to_value(), &state.to_value()))
         };
         self == other
             || self.len() == other.len()
                 && self.resource_states().all(has_resource)
-                && same(&self.content(), &other.content())
+                && strictly_equal(&self.content(), &other.content())
     }
 
     /// Returns the document without the time of the last write.

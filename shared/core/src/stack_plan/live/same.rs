@@ -24,7 +24,7 @@ pub(crate) fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
 /// Most of these forms were seen in reports about stacks to which nobody had done anything: cloudformation-coverage-roadmap
 /// issues 994, 1468, 2557, 2564 and 2565, and the tests of go-to-k/cdk-real-drift.
 pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: bool) -> bool {
-    if schema::same(given, found) {
+    if schema::loosely_equal(given, found) {
         return true;
     }
     let (Some(given), Some(found)) = (json::scalar(given), json::scalar(found)) else { return false };

@@ -24,7 +24,7 @@ use crate::schema::is_custom;
 use crate::services::{EGRESS, matches_no_traffic};
 use crate::state::Record;
 use crate::value::Reason;
-use crate::value::same;
+use crate::value::strictly_equal;
 
 /// The properties that name the identities to which a policy belongs.
 const IDENTITIES: [&str; 6] = ["Roles", "Users", "Groups", "RoleName", "UserName", "GroupName"];
@@ -352,7 +352,7 @@ impl<'v> Models<'v> {
             let new = list(after)
                 .into_iter()
                 .filter(|rule| !matches_no_traffic(rule))
-                .filter(|rule| !old.iter().any(|old| same(old, &without_description(rule))));
+                .filter(|rule| !old.iter().any(|old| strictly_equal(old, &without_description(rule))));
             new.map(|rule| Widening::of(change, rule)).collect::<Vec<_>>()
         };
         let Self { before, after, .. } = *self;
@@ -368,7 +368,7 @@ impl<'v> Models<'v> {
             }
             Some(Grant::Ingress) => rules(RightChange::LetIn, before, after),
             Some(Grant::Egress) => rules(RightChange::LetOut, before, after),
-            Some(Grant::Statement(statement)) if !same(before, after) => {
+            Some(Grant::Statement(statement)) if !strictly_equal(before, after) => {
                 vec![Widening::of(RightChange::Allow, &statement(after))]
             }
             _ => Vec::new(),
@@ -384,7 +384,7 @@ fn is_policy(type_name: &ResourceType) -> bool {
 /// Returns the items of one list that another one lacks.
 fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
     let others = list(other);
-    list(one).into_iter().filter(|item| !others.iter().any(|other| same(other, item))).collect()
+    list(one).into_iter().filter(|item| !others.iter().any(|other| strictly_equal(other, item))).collect()
 }
 
 /// Whether a statement is another one again, for resources that do not exist yet.
@@ -394,7 +394,9 @@ fn is_for_successor(old: &Value, new: &Value) -> bool {
     let is_new = |value: &&Value| before.contains(value) || has_unknown(value);
     before.len() == after.len()
         && after.iter().all(is_new)
-        && properties(old, new).into_iter().all(|name| name == "Resource" || same(&old[name], &new[name]))
+        && properties(old, new)
+            .into_iter()
+            .all(|name| name == "Resource" || strictly_equal(&old[name], &new[name]))
 }
 
 fn without_description(rule: &Value) -> Value {

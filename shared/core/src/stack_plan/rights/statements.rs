@@ -6,7 +6,7 @@ use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::value::same;
+use crate::value::strictly_equal;
 
 /// Returns the names of the properties that either of two models has.
 pub(super) fn properties<'v>(before: &'v Value, after: &'v Value) -> IndexSet<&'v str> {
@@ -63,7 +63,7 @@ pub struct StatementChange {
 
 /// Returns the statements that an update removes, and those that it adds.
 pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
-    let lacks = |all: &[Value], statement: &Value| !all.iter().any(|other| same(other, statement));
+    let lacks = |all: &[Value], statement: &Value| !all.iter().any(|other| strictly_equal(other, statement));
     let mut changes = Vec::new();
     for property in properties(before, after) {
         let old = in_property(before, property);
@@ -80,7 +80,7 @@ pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<Statement
 /// Returns a statement with only the actions and resources for which other statements with the same effect do not say all that it
 /// says. Returns `None` if they cover it.
 pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
-    if others.iter().any(|other| same(other, statement)) {
+    if others.iter().any(|other| strictly_equal(other, statement)) {
         return None;
     }
     // What such a statement leaves out cannot be compared item by item.
@@ -92,10 +92,12 @@ pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
         return Some(statement.clone());
     }
     let is_alike = |other: &&Value| {
-        other["Effect"] == statement["Effect"] && same(&other["Condition"], &statement["Condition"])
+        other["Effect"] == statement["Effect"] && strictly_equal(&other["Condition"], &statement["Condition"])
     };
     let has = |other: &Value, field: &str, wanted: &Value| {
-        items(other, field).iter().any(|item| same(item, wanted) || item == "*" && field != "Principal")
+        items(other, field)
+            .iter()
+            .any(|item| strictly_equal(item, wanted) || item == "*" && field != "Principal")
     };
     let mut actions = IndexSet::new();
     let mut resources = IndexSet::new();

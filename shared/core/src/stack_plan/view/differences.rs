@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use similar::{Algorithm, capture_diff_slices};
 
-use crate::schema::same;
+use crate::schema::loosely_equal;
 use crate::state::field::present;
 
 /// The members by which the items of a list are told apart, such as tags, variables and containers.
@@ -25,7 +25,7 @@ pub struct Difference {
 
 pub(crate) fn is_same(before: Option<&Value>, after: Option<&Value>) -> bool {
     match (before, after) {
-        (Some(before), Some(after)) => same(before, after),
+        (Some(before), Some(after)) => loosely_equal(before, after),
         (None, None) => true,
         _ => false,
     }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::fetched::now_fetched;
 use super::pieces::{Pieces, has_secret};
 use crate::schema;
-use crate::value::{MASK, same};
+use crate::value::{MASK, strictly_equal};
 
 /// A shorter text, such as `1` or `dev`, is masked only where it has become a secret. Elsewhere it is most likely something else.
 const SHORTEST_VALUE: usize = 4;
@@ -155,7 +155,7 @@ struct Comparison<'f> {
 impl Comparison<'_> {
     fn values(&mut self, before: &Value, after: &Value) {
         match (before, after) {
-            _ if same(before, after) => {}
+            _ if strictly_equal(before, after) => {}
             (Value::Object(before), Value::Object(after)) => self.objects(before, after),
             (Value::Array(before), Value::Array(after)) => self.lists(before, after),
             (Value::String(before), Value::String(after)) => self.texts(before, after),
@@ -181,7 +181,7 @@ impl Comparison<'_> {
     fn lists(&mut self, before: &[Value], after: &[Value]) {
         let mut old: Vec<&Value> = before.iter().collect();
         let mut new: Vec<&Value> = after.iter().collect();
-        for is_pair in [same, have_same_name] {
+        for is_pair in [strictly_equal, have_same_name] {
             old.retain(|item| {
                 let Some(at) = new.iter().position(|other| is_pair(item, other)) else { return true };
                 self.values(item, new.remove(at));
