@@ -50,7 +50,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
             would.extend(name.iter().map(|name| format!("the bucket {name}")));
         }
         if made.bucket {
-            would.push(format!("the asset bucket {} with all it holds", storage.bucket));
+            would.push(format!("the asset bucket {} with all its objects", storage.bucket));
         }
         if made.repository {
             would.push(format!("the repository {} with its images", storage.repository));

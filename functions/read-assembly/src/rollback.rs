@@ -114,7 +114,7 @@ fn first_notices(point: &RollbackPoint, undone_runs: Vec<String>) -> Vec<String>
     let mut notices = vec![format!("the stacks go back to how they were {when} the run `{}`", point.run)];
     notices.extend(undone_runs);
     notices.push(
-        "resources that have been deleted since are created anew: deleted data does not return".to_owned(),
+        "resources that have been deleted since are recreated: deleted data does not return".to_owned(),
     );
     notices
 }

@@ -52,7 +52,7 @@ fn a_retained_table_gets_a_new_key_only_if_the_loss_is_allowed() {
         .refuses("--allow-data-loss NewKey.Orders");
     let (is_deployed, said) =
         on_terminal(&world, &["deploy", text(&world.aws.folder().join("NewKey"))], "n\n");
-    assert!(!is_deployed && said.contains("empty store"), "{said}");
+    assert!(!is_deployed && said.contains("empty stateful resource"), "{said}");
     assert!(app_sees_order(&world, "NewKey"));
 
     command(&world, "NewKey", &changed, "deploy --allow-data-loss NewKey.Orders").shows("deployed");
@@ -107,7 +107,7 @@ fn a_table_that_goes_to_another_stack_is_a_loss_in_whichever_run_its_user_follow
     add_order(&world, "ApartApi");
     world.deploy_with(apart("ApartRenamed"), guarded).refused("DataLossRefused");
     let merged = resources("Purchases", &table);
-    command(&world, "ApartApi", &merged, "plan").shows("gives up a store of another stack");
+    command(&world, "ApartApi", &merged, "plan").shows("gives up a stateful resource of another stack");
     command(&world, "ApartApi", &merged, "deploy --refuse-data-loss").refuses("--allow-data-loss ApartApi.P");
     assert!(app_sees_order(&world, "ApartApi"));
 

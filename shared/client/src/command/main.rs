@@ -126,7 +126,7 @@ enum Command {
     Resources(resources::Resources),
     /// Lists the stacks that import from a stack, or read its outputs
     Uses(stacks::OfStack),
-    /// Draws the references between all stacks
+    /// Shows a graph of the references between all stacks
     Graph(stacks::Graph),
     /// Lists runs: who did what, and when
     Runs(runs::Runs),

@@ -90,7 +90,7 @@ pub struct PlanArguments {
     /// The same as `--recreate`, which calls the service directly where cdkd can
     #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "recreate_via_cc_api")]
     recreate_via_sdk_provider: Vec<String>,
-    /// Refuses to delete resources that hold data, or to put empty ones in their place
+    /// Refuses to delete stateful resources, or to replace them with empty ones
     #[arg(long)]
     refuse_data_loss: bool,
     /// Allows data loss for this resource, and refuses it for all others

@@ -53,7 +53,7 @@ pub struct Rollback {
     /// Approves all changes
     #[arg(long, short)]
     yes: bool,
-    /// Refuses to delete resources that hold data, or to put empty ones in their place
+    /// Refuses to delete stateful resources, or to replace them with empty ones
     #[arg(long)]
     refuse_data_loss: bool,
     /// Allows data loss for this resource, and refuses it for all others

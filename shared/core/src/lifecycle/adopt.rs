@@ -232,7 +232,7 @@ impl Engine<'_> {
                 .is_some_and(|place| handler_properties(&lifted, place.stack, &record).is_some());
         if !can_remain {
             let warning = format!(
-                "`{address}` cannot remain with CloudFormation, because its properties have a secret; a release has to create it again"
+                "`{address}` cannot stay in its CloudFormation stack, because its properties have a secret; a release has to create it again"
             );
             self.log.warn(address, warning);
         }

@@ -75,7 +75,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
             .insert(name.clone(), entry(output.export_name.as_ref() == Some(ExportName::borrowed(name))));
         if let Some(masked) = &output.masked_export_name {
             listing.warnings.push(format!(
-                "output `{name}` is not exported as `{masked}`: that name holds a secret, which would stay in \
+                "output `{name}` is not exported as `{masked}`: that name contains a secret, which would stay in \
                  plain text in records and the index; give it a name without one"
             ));
         }

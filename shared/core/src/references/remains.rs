@@ -221,7 +221,7 @@ impl Remains {
         let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
         let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
         let message = format!(
-            "`{stranger}` has remained in the stack `{name}` of CloudFormation, but belongs to it no longer"
+            "`{stranger}` is still managed by the CloudFormation stack `{name}`, but is no longer part of that stack in the app"
         );
         let hint = "if it has moved to another stack, move it back; if its delete is pending, deploy the app once more";
         Err(Error::new(Code::CannotRelease, message).hint(hint))
@@ -336,7 +336,7 @@ fn is_literal(expression: &Value) -> bool {
 /// Returns the error for a remaining resource that uses a secret of another resource, which leaves the stack.
 fn needs_secret(logical_id: &str, property: &str) -> Error {
     let message = format!(
-        "`{logical_id}` has to remain with CloudFormation, but gets a secret for `{property}` from a resource that leaves"
+        "`{logical_id}` has to stay in its CloudFormation stack, but gets a secret for `{property}` from a resource that leaves"
     );
     Error::new(Code::CannotAdopt, message)
         .hint("pass the secret through Secrets Manager, with a dynamic reference, and deploy that with `cdk deploy` first")

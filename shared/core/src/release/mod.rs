@@ -371,7 +371,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         }
         return refused(
             format!(
-                "`{logical_id}` of {key} has remained in the stack `{stack}` of CloudFormation as `{former}`, and cannot move there"
+                "`{logical_id}` of {key} is still managed by the CloudFormation stack `{stack}` as `{former}`, and cannot move there"
             ),
             "move it back to that stack and that logical id first",
         );

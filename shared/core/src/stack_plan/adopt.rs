@@ -84,7 +84,7 @@ pub(super) fn warning_about_release(step: &Step, record: &Record) -> Option<Stri
         _ => return None,
     };
     Some(format!(
-        "`{id}` has remained in the stack `{stack}` of CloudFormation, and {consequence}; `cdkdctl release` may then be refused"
+        "`{id}` is still managed by the CloudFormation stack `{stack}`, and {consequence}; `cdkdctl release` may then be refused"
     ))
 }
 

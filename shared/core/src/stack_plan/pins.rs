@@ -31,7 +31,7 @@ impl Pin {
         };
         format!(
             "`{snapshot}` keeps an earlier state of `{source}`, because {reason}; the resources of other stacks whose values it has \
-             cannot be deleted; `--recreate {snapshot}` makes it anew"
+             cannot be deleted; `--recreate {snapshot}` recreates it"
         )
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     let errors = naming.map(|property| {
         Error::new(
             Code::SecretInIdentifier,
-            format!("`{property}` names this {}, and holds a secret", schema.type_name),
+            format!("`{property}` names this {}, and contains a secret", schema.type_name),
         )
         .hint("name the resource by something that may be seen; a hidden attribute of a custom resource needs a change of that resource in the same deploy")
         .detail("type", &schema.type_name)

@@ -31,7 +31,7 @@ const WITH_APP: &str = "deploy watch plan import publish-assets list synth local
     uses unlock drift scrub adopt release state";
 const WITH_STORAGE: &str = "bootstrap gc";
 
-/// What holds for any command: what is printed, and for which account, region, app and stacks.
+/// The options of every command: what is printed, and for which account, region, app and stacks.
 #[derive(Args, Clone)]
 #[command(about = None, long_about = None)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]

@@ -47,7 +47,7 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
         several(reads(Kind::Strong), "import"),
         several(reads(Kind::Weak) + reads(Kind::Foreign), "weak read")
     );
-    for (word, said) in [("old value", "held in an old value"), ("missing", "missing")] {
+    for (word, said) in [("old value", "still using an old value"), ("missing", "missing")] {
         let count = problem(word);
         if count > 0 {
             let _ = write!(text, " {count} {said}.");
@@ -248,7 +248,7 @@ mod tests {
     fn a_page_shows_everything_and_fetches_nothing() {
         let page = html(&sample());
         for part in [
-            "6 stacks, 5 imports, 2 weak reads. 1 held in an old value. 1 missing.",
+            "6 stacks, 5 imports, 2 weak reads. 1 still using an old value. 1 missing.",
             "class=\"box going\"",
             "class=\"box absent\"",
             "<td>Jobs (us-east-1)</td><td><div title=\"Net:VpcId\">Net:VpcId</div></td><td>Net (us-east-1)</td><td>import</td><td><span class=\"old\">old value</span></td>",

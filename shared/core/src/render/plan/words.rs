@@ -18,7 +18,9 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
     Some(match (resource.may_replace, resource.policy) {
-        _ if resource.gives_up_store => "it gives up a store of another stack, and the app gets an empty one",
+        _ if resource.gives_up_store => {
+            "it gives up a stateful resource of another stack, and the app gets an empty one"
+        }
         _ if resource.loses_data && (resource.is(Operation::Create) || resource.is(Operation::Note)) => {
             "the app gets an empty one; the one that the stack has retained stays in AWS with its data"
         }

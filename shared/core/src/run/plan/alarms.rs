@@ -57,7 +57,7 @@ impl StackPlan {
             let address = &step.address;
             if step.deletes_early() {
                 return Some(format!(
-                    "a replacement of `{address}` deletes it first, so after an alarm it can only be created anew"
+                    "a replacement of `{address}` deletes it first, so after an alarm it can only be recreated"
                 ));
             }
             let kept = irremovable(step);

@@ -45,7 +45,7 @@ impl Loss<'_> {
         }
         if gives_up_store(step) {
             return format!(
-                "the deploy may give `{name}` an empty store in the place of one in another stack"
+                "the deploy may give `{name}` an empty stateful resource in the place of one in another stack"
             );
         }
         if let Some(retained) = &step.leaves_behind {
@@ -178,13 +178,13 @@ impl RunPlan<'_> {
         }
         if gives_up_store(step) {
             return Some(
-                "to move the store, deploy both stacks with `--moves auto`, or list it in a mapping file (`--moves FILE`); otherwise "
+                "to move the stateful resource, deploy both stacks with `--moves auto`, or list it in a mapping file (`--moves FILE`); otherwise "
                     .to_owned(),
             );
         }
         if step.operation == Operation::Replace && abandons_data(step) {
             return Some(format!(
-                "to get the store of an earlier deploy back, find its run with `cdkdctl history {0}`, and use `cdkdctl rollback {0} --to RUN`; otherwise ",
+                "to get the stateful resource of an earlier deploy back, find its run with `cdkdctl history {0}`, and use `cdkdctl rollback {0} --to RUN`; otherwise ",
                 key.stack
             ));
         }

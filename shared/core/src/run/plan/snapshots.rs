@@ -45,7 +45,7 @@ impl StrandedSnapshot<'_> {
 
     fn hint(&self) -> String {
         format!(
-            "`--recreate {}.{}` makes it anew in the same deploy",
+            "`--recreate {}.{}` recreates it in the same deploy",
             self.snapshot.key.stack, self.snapshot.id
         )
     }

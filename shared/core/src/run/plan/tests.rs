@@ -214,7 +214,7 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
     assert_eq!(
         warnings(Some(triggers)),
         [
-            "a replacement of `Filter` deletes it first, so after an alarm it can only be created anew",
+            "a replacement of `Filter` deletes it first, so after an alarm it can only be recreated",
             "after an alarm, `Clicks` keeps its new RetentionPeriodHours, which no update can remove",
         ]
     );

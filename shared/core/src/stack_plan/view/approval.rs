@@ -47,12 +47,15 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
             }),
         ),
         about(
-            "it may put an empty store in the place of",
+            "it may put an empty stateful resource in the place of",
             resources(plans, |resource| {
                 resource.loses_data && resource.leaves_data_in_aws() && !resource.gives_up_store
             }),
         ),
-        about("it may give an empty store to", resources(plans, |resource| resource.gives_up_store)),
+        about(
+            "it may give an empty stateful resource to",
+            resources(plans, |resource| resource.gives_up_store),
+        ),
         about("it may remove what these stacks read:", losers.iter().map(String::as_str).collect()),
         change_of_owner(plans),
         about("it ends the termination protection of", stacks(plans, StackView::ends_protection)),
