@@ -16,6 +16,7 @@ use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
 use crate::stack_plan::delete_route::DeleteWithTemplate;
+use crate::stack_plan::failed_delete::after_failed_delete;
 use crate::stack_plan::identity::PhysicalResource;
 use crate::stack_plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
 use crate::stack_plan::{self, Step};
@@ -214,7 +215,7 @@ impl Engine<'_> {
         if Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read() {
             // A delete that fails may have taken effect all the same, so the state is then marked to be read
             // again.
-            request.otherwise = recorded.becomes(ownership::after_failed_delete(state, physical));
+            request.otherwise = recorded.becomes(after_failed_delete(state, physical));
         }
 
         if Safeguard::KeepSharedResources.is_on()

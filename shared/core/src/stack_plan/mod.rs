@@ -15,6 +15,7 @@ pub mod diagnostics;
 mod diff;
 mod early;
 mod echoes;
+pub(crate) mod failed_delete;
 pub mod identity;
 pub(crate) mod irreversible;
 pub mod leftovers;

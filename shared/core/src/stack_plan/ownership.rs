@@ -1,99 +1,154 @@
-//! Decides whether a resource in AWS belongs to the stack. An identifier alone never proves that, because it may be an echo
-//! of a name in the template (requirement P2).
+//! Decides whether a resource in AWS belongs to the stack, so that cdkd never deletes somebody else's (requirement P2).
+//!
+//! An identifier alone does not prove that. If the create of a table `orders` fails because the name is taken, AWS may still
+//! report `orders` as the identifier. This module has two proofs:
+//!
+//! - The identifier is [generated](is_generated), so no earlier resource can have had it.
+//! - The resource has the tags that cdkd has sent with the create, which are called its marks.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::identity::PhysicalResource;
 use crate::name::{PhysicalId, StackName};
-use crate::provider::single_resource_stack::is_name;
-use crate::provider::{Subject, choose};
+use crate::provider::single_resource_stack;
 use crate::resource_types::facts;
-use crate::schema::{self, PropertyPath, TypeSchema};
+use crate::schema::{self, TypeSchema};
 use crate::services::MARK;
 use crate::stack_plan;
 pub use crate::state::Remnant;
 use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 
+/// The number of digits in the id of an AWS account.
+const ACCOUNT_ID_LENGTH: usize = 12;
+/// A shorter word with a digit, such as `ec2`, is not taken for a random one.
+const MIN_RANDOM_WORD_LENGTH: usize = 6;
+/// A shorter property value may occur in a random id by chance.
+const MIN_REPEATED_VALUE_LENGTH: usize = 4;
+
 /// Who owns a physical resource on record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ownership {
+    /// The resource belongs to the stack.
     Own,
-    /// It does not exist.
+    /// The resource does not exist.
     Gone,
-    /// It is, or may be, somebody else's, for this reason.
+    /// The resource belongs to somebody else, or may do so. The text gives the reason.
     Foreign(String),
 }
 
 impl Remnant {
-    /// Reads the resource state of a pending delete. Versions of cdkd that noted no proof gave a remnant no attributes, and a
-    /// part no properties.
+    /// Tells whether a pending delete is a remnant, which is a resource that a failed create may have left in AWS.
+    /// Returns `None` for any other pending delete, such as the old resource of a replacement.
     pub fn of(state: &ResourceState) -> Option<Self> {
-        let type_name = state.type_name();
-        let is_bare = state.is_by_cloud_control()
-            && state.stored_attributes().is_none()
-            && !schema::is_expanded(type_name)
-            && (state.token().is_some()
-                || facts(type_name).is_attachment
-                    && *state.properties() == Value::Object(serde_json::Map::new()));
-        let noted = &state.own().remnant;
-        noted.get().copied().or((!noted.is_absent() || is_bare).then_some(Self::Unproven))
+        let recorded = &state.own().remnant;
+        if let Some(remnant) = recorded.get() {
+            return Some(*remnant);
+        }
+
+        // A value that this version cannot read proves nothing.
+        let is_unreadable = !recorded.is_absent();
+        if is_unreadable || is_legacy_remnant(state) { Some(Self::Unproven) } else { None }
     }
 
-    /// Makes a resource state that of a remnant. No deploy has put it to use, so its deletion policy does not count.
+    /// Records that a resource is a remnant. The app has never used it, so it is deleted whatever its `DeletionPolicy` says.
     pub fn note(self, state: &mut ResourceState) {
         state.change_own(|own| own.remnant.set(Some(self)));
         state.set_deletion_policy(Some(DeletionPolicy::Delete));
     }
 }
 
-/// Whether AWS has made up a part of an identifier, so that no earlier resource can have had it. `properties` are those of the
-/// create.
-pub fn is_generated(schema: &TypeSchema, identifier: &PhysicalId, properties: &Value) -> bool {
-    let is_random = |part: &str| {
-        // ARNs and URLs are made of names, and the settings of an account or region are known by that.
-        let is_account = part.split(|letter: char| !letter.is_ascii_digit()).any(|digits| digits.len() == 12);
-        let has_random_word = part
-            .split('-')
-            .any(|word| word.len() >= 6 && word.contains(|letter: char| letter.is_ascii_digit()));
-        has_random_word
-            && !is_account
-            && !part.contains([':', '/'])
-            && !echoes(&part.to_lowercase(), properties)
-    };
-    let mut parts = schema.primary_identifier.iter().zip(schema.split_identifier(identifier));
-    parts.any(|(path, part)| schema.is_read_only(path) && is_random(part))
+/// Recognizes a remnant that an earlier version of cdkd has recorded. Those versions had no field for it, but stored it without
+/// attributes.
+fn is_legacy_remnant(state: &ResourceState) -> bool {
+    let type_name = state.type_name();
+    if !state.is_by_cloud_control() || schema::is_expanded(type_name) {
+        return false;
+    }
+    if state.stored_attributes().is_some() {
+        return false;
+    }
+
+    // A whole resource has the client token of its create.
+    if state.token().is_some() {
+        return true;
+    }
+
+    // A part of a resource, such as the policy on one of several roles, was stored without properties too.
+    let has_no_properties = state.properties().as_object().is_some_and(Map::is_empty);
+    facts(type_name).is_attachment && has_no_properties
 }
 
-/// Whether a text in lower case repeats a value of the properties, or a part of one.
-fn echoes(text: &str, properties: &Value) -> bool {
+/// Whether AWS has generated a part of an identifier, as in `vpc-0a1b2c3d4e`. No earlier resource can have had such an identifier.
+/// `properties` are those that the create has sent.
+pub fn is_generated(schema: &TypeSchema, identifier: &PhysicalId, properties: &Value) -> bool {
+    let parts = schema.split_identifier(identifier);
+
+    for (property, part) in schema.primary_identifier.iter().zip(parts) {
+        if !schema.is_read_only(property) || !looks_random(part) {
+            continue;
+        }
+
+        // The id of a budget is read-only and may look random, but it is the name from the template.
+        if !repeats_property(&part.to_lowercase(), properties) {
+            return true;
+        }
+    }
+    false
+}
+
+fn looks_random(text: &str) -> bool {
+    // ARNs and URLs are built from names.
+    if text.contains([':', '/']) {
+        return false;
+    }
+
+    // A setting of an account has the account id as its identifier.
+    let mut numbers = text.split(|letter: char| !letter.is_ascii_digit());
+    if numbers.any(|number| number.len() == ACCOUNT_ID_LENGTH) {
+        return false;
+    }
+
+    text.split('-').any(is_random_word)
+}
+
+fn is_random_word(word: &str) -> bool {
+    word.len() >= MIN_RANDOM_WORD_LENGTH && word.contains(|letter: char| letter.is_ascii_digit())
+}
+
+/// Whether an id is a part of a property value, or contains one.
+fn repeats_property(lowercase_id: &str, properties: &Value) -> bool {
     match properties {
-        Value::Array(items) => items.iter().any(|item| echoes(text, item)),
-        Value::Object(members) => members.values().any(|member| echoes(text, member)),
+        Value::Array(items) => items.iter().any(|item| repeats_property(lowercase_id, item)),
+        Value::Object(members) => members.values().any(|member| repeats_property(lowercase_id, member)),
         Value::String(value) => {
             let value = value.to_lowercase();
-            value.contains(text) || value.len() >= 4 && text.contains(&value)
+            let id_contains_value = value.len() >= MIN_REPEATED_VALUE_LENGTH && lowercase_id.contains(&value);
+            id_contains_value || value.contains(lowercase_id)
         }
         _ => false,
     }
 }
 
-/// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
+/// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would choose it.
 pub(crate) fn has_generated_id(state: &ResourceState) -> bool {
-    let is_random =
-        |schema: &TypeSchema| schema.provisionable() && is_generated(schema, state.id(), state.properties());
-    state.generated_name().is_some_and(|name| state.id().contains(&name))
-        || schema::lookup(state.type_name()).as_deref().is_some_and(is_random)
+    let is_named_by_cdkd = state.generated_name().is_some_and(|name| state.id().contains(&name));
+    if is_named_by_cdkd {
+        return true;
+    }
+
+    let Some(schema) = schema::lookup(state.type_name()) else { return false };
+    schema.provisionable() && is_generated(&schema, state.id(), state.properties())
 }
 
-/// Whether a create gives a resource its [marks](stack_plan::mark).
+/// Whether the create of a resource can set the [tags that prove its owner](stack_plan::mark).
 pub(crate) fn can_be_marked(schema: &TypeSchema, properties: &Value) -> bool {
-    schema.tagging_with(properties).is_some_and(|tagging| {
-        tagging.on_create && tagging.accepts_marks && tagging.property.segments().len() == 1
-    })
+    let Some(tagging) = schema.tagging_with(properties) else { return false };
+
+    let is_top_level_property = tagging.property.segments().len() == 1;
+    tagging.on_create && tagging.accepts_marks && is_top_level_property
 }
 
-/// Says whose a resource is, if its tags tell. Those of a resource that cdkd has not created may name an earlier owner.
+/// Decides who owns a resource by the tags in its `live` properties. Returns `None` if the tags do not tell.
 pub(crate) fn by_marks(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -101,39 +156,34 @@ pub(crate) fn by_marks(
     live: &Value,
     stack: &StackName,
 ) -> Option<Ownership> {
+    // Without a client token, cdkd has not created the resource, and its tags may still name an earlier owner.
     let token = state.token()?;
-    let tag = |key: &str| stack_plan::tag(schema, live, key);
-    if tag(MARK) == Some(token) {
+    if stack_plan::tag(schema, live, MARK) == Some(token) {
         return Some(Ownership::Own);
     }
-    let is_unsure = remnant.is_some() || state.is_doubtful();
-    let owner = tag("cdkd:stack")
-        .filter(|owner| is_unsure || *owner != stack.as_str())
-        // A temporary stack leaves its tags, and its update may have dropped those of cdkd.
-        .or(tag("aws:cloudformation:stack-name").filter(|owner| is_unsure || !is_name(&(*owner).into())))?;
-    Some(Ownership::Foreign(format!("its tags say that another create has made it, in the stack {owner}")))
+
+    // After a failed create or delete, another resource may have the identifier. The name of a stack is then no proof.
+    let needs_token = remnant.is_some() || state.is_doubtful();
+
+    if let Some(owner) = stack_plan::tag(schema, live, "cdkd:stack") {
+        let is_this_stack = owner == stack.as_str();
+        if needs_token || !is_this_stack {
+            return Some(created_by_stack(owner));
+        }
+    }
+
+    if let Some(owner) = stack_plan::tag(schema, live, "aws:cloudformation:stack-name") {
+        // An update through a temporary stack leaves the tags of that stack, and may drop those of cdkd.
+        let is_temporary_stack = single_resource_stack::is_name(&owner.into());
+        if needs_token || !is_temporary_stack {
+            return Some(created_by_stack(owner));
+        }
+    }
+    None
 }
 
-/// Returns the state of a resource whose delete has failed. The resource may be gone, or have lost some settings.
-pub(crate) fn after_failed_delete(state: &ResourceState, physical: &PhysicalResource) -> ResourceState {
-    let mut after = state.clone();
-    after.set_doubtful(true);
-    if physical.identity.is_attachment() {
-        after.set_stale(&physical.identifier);
-        after.set_incomplete(true);
-    } else if let Some(schema) = schema::lookup(state.type_name())
-        .filter(|schema| schema.mutable() && !choose(Subject::Existing(state)).is_opaque())
-    {
-        let can_be_set_again = |name: &&str| {
-            let path = PropertyPath::new([*name]);
-            let mut delicate =
-                schema.create_only.iter().chain(&schema.conditional_create_only).chain(&schema.write_only);
-            !delicate.any(|delicate| delicate.touches(&path))
-        };
-        let names = state.properties().as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-        after.add_changed_by_hand(names.filter(can_be_set_again));
-    }
-    after
+fn created_by_stack(owner: &str) -> Ownership {
+    Ownership::Foreign(format!("its tags say that another create has made it, in the stack {owner}"))
 }
 
 #[cfg(test)]
