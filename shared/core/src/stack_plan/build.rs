@@ -124,7 +124,7 @@ pub(crate) fn build_restoring(
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(super::update_route::warnings(&step));
                 warnings.extend(super::rotation::warning_about_new_value(&step));
-                warnings.extend(super::adopt::warning_about_release(&step, record));
+                warnings.extend(super::release_warnings::for_step(&step, record));
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,
@@ -134,7 +134,7 @@ pub(crate) fn build_restoring(
 
     Error::all(errors)?;
     warnings.extend(planner.warnings.take());
-    warnings.extend(super::adopt::warnings_of_moves(tree, record));
+    warnings.extend(super::release_warnings::for_moves(tree, record));
     warnings.extend(super::default_rules::warnings(&applies, record, restoration.is_some()));
 
     wait_only_for_steps(&mut applies, &needs);
