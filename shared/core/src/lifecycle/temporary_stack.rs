@@ -12,7 +12,8 @@ use crate::provider::{Intent, ProviderKind};
 use crate::schema;
 use crate::services::Operation;
 use crate::stack_plan::delete_route::DeleteWithTemplate;
-use crate::stack_plan::update_route::{self, Route, deviating_properties, falls_back, fits_template};
+use crate::stack_plan::import_template::deviating_properties;
+use crate::stack_plan::update_route::{self, Route, falls_back, fits_template};
 use crate::state::ResourceState;
 
 /// One update of a resource.

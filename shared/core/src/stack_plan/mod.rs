@@ -17,6 +17,7 @@ mod early;
 mod echoes;
 pub(crate) mod failed_delete;
 pub mod identity;
+pub(crate) mod import_template;
 pub(crate) mod irreversible;
 pub mod leftovers;
 pub mod live;
