@@ -77,51 +77,65 @@ pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<Statement
     changes
 }
 
-/// Returns a statement with only the actions and resources for which other statements with the same effect do not say all that it
-/// says. Returns `None` if they cover it.
+/// Reduces a statement to the actions and resources that the `others` do not cover. Returns `None` if they cover all of it.
 pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
     if others.iter().any(|other| strictly_equal(other, statement)) {
         return None;
     }
-    // What such a statement leaves out cannot be compared item by item.
-    let is_simple = |statement: &&Value| {
-        ["NotAction", "NotResource", "NotPrincipal"].iter().all(|field| statement[*field].is_null())
-            && !statement["Action"].is_null()
-    };
-    if !is_simple(&statement) {
+    if !lists_its_items(statement) {
         return Some(statement.clone());
     }
-    let is_alike = |other: &&Value| {
-        other["Effect"] == statement["Effect"] && strictly_equal(&other["Condition"], &statement["Condition"])
-    };
-    let has = |other: &Value, field: &str, wanted: &Value| {
-        items(other, field)
-            .iter()
-            .any(|item| strictly_equal(item, wanted) || item == "*" && field != "Principal")
-    };
+
+    let comparable: Vec<&Value> = others.iter().filter(|other| is_comparable(other, statement)).collect();
+
+    // One of the other statements has to cover each combination of a principal, an action and a resource.
     let mut actions = IndexSet::new();
     let mut resources = IndexSet::new();
-    for who in items(statement, "Principal") {
+    for principal in items(statement, "Principal") {
         for action in items(statement, "Action") {
-            let others = others.iter().filter(is_simple).filter(is_alike);
-            let others: Vec<_> = others
-                .filter(|statement| has(statement, "Principal", &who) && has(statement, "Action", &action))
-                .collect();
+            let mut candidates = comparable.clone();
+            candidates
+                .retain(|other| covers(other, "Principal", &principal) && covers(other, "Action", &action));
+
             for resource in items(statement, "Resource") {
-                if !others.iter().any(|statement| has(statement, "Resource", &resource)) {
+                if !candidates.iter().any(|other| covers(other, "Resource", &resource)) {
                     actions.insert(action.clone());
                     resources.insert(resource);
                 }
             }
         }
     }
+    if actions.is_empty() {
+        return None;
+    }
+
     let mut rest = statement.clone();
     for (field, new) in [("Action", &actions), ("Resource", &resources)] {
         if let Some(all) = rest.get_mut(field).and_then(Value::as_array_mut) {
             all.retain(|item| new.contains(item));
         }
     }
-    (!actions.is_empty()).then_some(rest)
+    Some(rest)
+}
+
+/// Whether a statement lists what it applies to. One that lists exceptions cannot be compared item by item.
+fn lists_its_items(statement: &Value) -> bool {
+    let has_exceptions =
+        ["NotAction", "NotResource", "NotPrincipal"].iter().any(|field| !statement[*field].is_null());
+    !has_exceptions && !statement["Action"].is_null()
+}
+
+fn is_comparable(other: &Value, statement: &Value) -> bool {
+    lists_its_items(other)
+        && other["Effect"] == statement["Effect"]
+        && strictly_equal(&other["Condition"], &statement["Condition"])
+}
+
+/// Whether a field of a statement has an item. A `*` stands for every action and resource, but not for every principal.
+fn covers(statement: &Value, field: &str, wanted: &Value) -> bool {
+    let items = items(statement, field);
+    let has_wildcard = field != "Principal" && items.iter().any(|item| item == "*");
+    has_wildcard || items.iter().any(|item| strictly_equal(item, wanted))
 }
 
 /// Returns the items of a field of a statement, or null if it has none. A principal comes with its kind.

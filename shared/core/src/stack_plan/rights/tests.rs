@@ -1,5 +1,7 @@
 use proptest::prelude::*;
+use serde_json::json;
 
+use super::resource::Widening;
 use super::*;
 
 /// Returns the widenings as `change holders…`, with the actions of a statement.

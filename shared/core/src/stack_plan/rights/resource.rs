@@ -1,0 +1,425 @@
+//! Finds the permissions that one resource widens, by comparing its properties before and after its step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value, json};
+
+use super::statements::{denies, in_property, list, properties, uncovered};
+use super::{Others, Right, RightChange};
+use crate::address::ResourceAddress;
+use crate::json::scalar;
+use crate::name::ResourceType;
+use crate::preview::{has_unknown, unknowns};
+use crate::resource_types::{Grant, facts, granting_properties, open_settings};
+use crate::services::{EGRESS, matches_no_traffic};
+use crate::stack_plan::{Operation, Step};
+use crate::value::{Reason, strictly_equal};
+
+/// The properties that name the identities to which a policy belongs.
+const IDENTITIES: [&str; 6] = ["Roles", "Users", "Groups", "RoleName", "UserName", "GroupName"];
+/// The properties that say nothing about who may do what.
+const LABELS: [&str; 9] = [
+    "BlockPublicPolicy",
+    "Description",
+    "ManagedPolicyName",
+    "Name",
+    "Path",
+    "PolicyName",
+    "StatementId",
+    "Tags",
+    "Type",
+];
+/// The lists of the managed policies of an identity or a permission set.
+const ATTACHMENTS: [&str; 3] = ["ManagedPolicyArns", "ManagedPolicies", "CustomerManagedPolicyReferences"];
+
+/// Something to which a policy is attached: an identity, or a resource.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Holder<'v> {
+    is_identity: bool,
+    pub name: &'v Value,
+}
+
+impl Holder<'_> {
+    fn is_among(&self, physical_ids: &BTreeSet<&str>) -> bool {
+        self.name.as_str().is_some_and(|name| physical_ids.contains(name))
+    }
+}
+
+/// A policy document before or after a step, with what it is attached to.
+struct Policy<'p, 'v> {
+    statements: Vec<Value>,
+    holders: &'p [Holder<'v>],
+}
+
+impl<'v> Policy<'_, 'v> {
+    /// Returns what a statement says for its `holders` and this policy does not say for them.
+    fn not_covered(
+        &self,
+        statement: &Value,
+        holders: &[Holder<'v>],
+        change: RightChange,
+    ) -> Vec<Widening<'v>> {
+        let (with_policy, without_policy): (Vec<Holder<'v>>, Vec<Holder<'v>>) =
+            holders.iter().partition(|holder| self.holders.contains(holder));
+        let mut found = Vec::new();
+
+        // A document inside a resource, such as the trust policy of a role, names no holders.
+        let policy_applies = holders.is_empty() || !with_policy.is_empty();
+        if policy_applies && let Some(part) = uncovered(statement, &self.statements) {
+            found.push(Widening { change, what: statement.clone(), part: Some(part), holders: with_policy });
+        }
+
+        if !without_policy.is_empty() {
+            found.push(Widening { change, what: statement.clone(), part: None, holders: without_policy });
+        }
+        found
+    }
+}
+
+/// A permission that a step widens.
+pub(super) struct Widening<'v> {
+    pub change: RightChange,
+    pub what: Value,
+    /// The part of a statement that its holders did not have.
+    part: Option<Value>,
+    pub holders: Vec<Holder<'v>>,
+}
+
+impl Widening<'_> {
+    fn of(change: RightChange, what: &Value) -> Self {
+        Self { change, what: what.clone(), part: None, holders: Vec::new() }
+    }
+
+    pub fn right(&self, address: &ResourceAddress) -> Right {
+        let mut right = Right {
+            id: address.to_string(),
+            change: self.change,
+            what: self.what.clone(),
+            gained: self.part.clone().filter(|part| *part != self.what),
+            ..Right::default()
+        };
+
+        for holder in &self.holders {
+            let names = if holder.is_identity { &mut right.who } else { &mut right.on };
+            names.push(holder.name.clone());
+        }
+        right
+    }
+}
+
+/// The properties of a resource before and after a step. They are null while it does not exist.
+pub(super) struct Models<'v> {
+    pub type_name: &'v ResourceType,
+    pub before: &'v Value,
+    pub after: &'v Value,
+}
+
+impl<'v> Models<'v> {
+    pub fn for_step(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
+        let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
+        let after = match step.operation {
+            Operation::Delete => &Value::Null,
+            _ => at_worst.get(&step.id).unwrap_or(&step.desired),
+        };
+        Self { type_name: &step.type_name, before, after }
+    }
+
+    /// Whether this new policy has exactly the holders of a deleted one.
+    pub fn succeeds(&self, old: &Self) -> bool {
+        let holders = self.holders(self.after);
+        self.type_name == old.type_name && !holders.is_empty() && holders == old.holders(old.before)
+    }
+
+    pub fn widenings(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
+        let Others { denying, roles, .. } = others;
+        let mut found = self.of_statements(others);
+        if !self.after.is_null() {
+            found.extend(self.of_identity(denying));
+            found.extend(self.of_roles(roles));
+            found.extend(self.of_grants());
+            found.extend(self.of_settings());
+            found.extend(self.of_type());
+        }
+        found
+    }
+
+    /// Returns what a policy with these properties is attached to. Every property counts that is neither a label nor a document.
+    pub fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
+        if !is_policy(self.type_name) {
+            return Vec::new();
+        }
+
+        let mut holders = Vec::new();
+        for property in properties(model, model) {
+            if LABELS.contains(&property) || !in_property(model, property).is_empty() {
+                continue;
+            }
+
+            let is_identity = IDENTITIES.contains(&property);
+            holders.extend(list(&model[property]).into_iter().map(|name| Holder { is_identity, name }));
+        }
+        holders
+    }
+
+    /// Returns the items that a property loses.
+    fn removed(&self, property: &str) -> Vec<&'v Value> {
+        only_in(&self.before[property], &self.after[property])
+    }
+
+    /// Returns the items that a property gains.
+    fn added(&self, property: &str) -> Vec<&'v Value> {
+        only_in(&self.after[property], &self.before[property])
+    }
+
+    /// Finds the `Allow` statements that a holder gains, and the `Deny` statements that it loses.
+    pub fn of_statements(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
+        let old_holders = self.holders(self.before);
+        let new_holders = self.holders(self.after);
+        let mut surviving = old_holders.clone();
+        surviving.retain(|holder| !holder.is_among(&others.deleted));
+
+        // A `Deny` no longer matters once everything that it protects is deleted.
+        let protects_nothing = if is_policy(self.type_name) {
+            surviving.is_empty() && !old_holders.is_empty()
+        } else {
+            self.after.is_null()
+        };
+
+        // If a bucket is replaced, its policy may have the same `Deny` for the new bucket.
+        let all_are_replaced =
+            !surviving.is_empty() && surviving.iter().all(|holder| holder.is_among(&others.replaced));
+        let has_successors = all_are_replaced && new_holders.len() >= surviving.len();
+
+        let mut found = Vec::new();
+        for property in properties(self.before, self.after) {
+            let old = Policy { statements: in_property(self.before, property), holders: &old_holders };
+            let new = Policy { statements: in_property(self.after, property), holders: &new_holders };
+
+            for allow in new.statements.iter().filter(|statement| !denies(statement)) {
+                found.extend(old.not_covered(allow, &new_holders, RightChange::Allow));
+            }
+
+            for deny in old.statements.iter().filter(|statement| denies(statement)) {
+                let is_passed_on = has_successors
+                    && new.statements.iter().any(|statement| is_for_successor(deny, statement));
+                if !protects_nothing && !is_passed_on {
+                    found.extend(new.not_covered(deny, &surviving, RightChange::NoLongerDeny));
+                }
+            }
+
+            if new.statements.is_empty() && self.gains_unreadable_policy(property) {
+                found.push(Widening::of(RightChange::Grant, &json!({ property: self.after[property] })));
+            }
+        }
+        found
+    }
+
+    fn gains_unreadable_policy(&self, property: &str) -> bool {
+        self.added(property).into_iter().any(|added| is_unreadable_policy(property, added))
+    }
+
+    /// Compares the managed policies and the permissions boundary of an identity.
+    fn of_identity(&self, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+        let mut found = Vec::new();
+
+        for property in ATTACHMENTS {
+            for policy in self.added(property) {
+                found.push(Widening::of(RightChange::Attach, policy));
+            }
+            found.extend(self.detached_denials(property, denying));
+        }
+
+        // A user who leaves a group loses its policies. The `Groups` of a policy are its holders instead.
+        if !is_policy(self.type_name) {
+            found.extend(self.detached_denials("Groups", denying));
+        }
+
+        for boundary in self.removed("PermissionsBoundary") {
+            found.push(Widening::of(RightChange::Unbind, boundary));
+        }
+        found
+    }
+
+    /// Finds the policies or groups that leave a list, if the record or their names say that they deny something.
+    fn detached_denials(&self, property: &str, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+        let mut found = Vec::new();
+        for detached in self.removed(property) {
+            let is_known_to_deny = detached.as_str().is_some_and(|id| denying.contains(id));
+            if is_known_to_deny || detached.to_string().contains("Deny") {
+                found.push(Widening::of(RightChange::Detach, detached));
+            }
+        }
+        found
+    }
+
+    /// Finds the roles that a resource begins to use. What a new role may do is shown with that role.
+    fn of_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
+        let mut found = Vec::new();
+        for property in properties(self.after, self.after) {
+            if !self.is_role_property(property) {
+                continue;
+            }
+
+            for role in self.added(property) {
+                let is_new = match unknowns(role).next() {
+                    Some(Reason::Pending { address, .. }) => new_roles.contains(&address.as_str()),
+                    _ => false,
+                };
+                if !is_new {
+                    found.push(Widening::of(RightChange::UseRole, role));
+                }
+            }
+        }
+        found
+    }
+
+    /// Whether a property names a role with which the resource acts.
+    fn is_role_property(&self, property: &str) -> bool {
+        let name = property.to_ascii_lowercase();
+        if name == "roles" {
+            return !is_policy(self.type_name);
+        }
+        ["role", "rolearn", "instanceprofile"].iter().any(|ending| name.ends_with(ending))
+    }
+
+    /// Compares the properties that give permissions without a policy document.
+    fn of_grants(&self) -> Vec<Widening<'v>> {
+        let Some(granting) = granting_properties(self.type_name) else { return Vec::new() };
+        if granting.is_empty() {
+            return Vec::from_iter(self.of_whole_resource());
+        }
+
+        let mut found = Vec::new();
+        for name in granting {
+            for item in self.added(name) {
+                if item != "Private" {
+                    found.push(Widening::of(RightChange::Grant, &json!({ *name: item })));
+                }
+            }
+        }
+        found
+    }
+
+    /// Compares a resource whose properties together describe one permission.
+    fn of_whole_resource(&self) -> Option<Widening<'v>> {
+        let mut names = properties(self.before, self.after);
+        names.retain(|name| !LABELS.contains(name));
+
+        // A property that is removed may have been a restriction.
+        let widens = names.iter().any(|name| !self.added(name).is_empty() || self.after[*name].is_null());
+        if !widens {
+            return None;
+        }
+
+        let mut permission = Map::new();
+        for name in names {
+            if let Some(value) = self.after.get(name) {
+                permission.insert(name.to_owned(), value.clone());
+            }
+        }
+        Some(Widening::of(RightChange::Grant, &permission.into()))
+    }
+
+    /// Finds the settings that open an existing resource to the public.
+    fn of_settings(&self) -> Vec<Widening<'v>> {
+        if self.before.is_null() {
+            return Vec::new();
+        }
+
+        let mut found = Vec::new();
+        for (pointer, open_value) in open_settings(self.type_name) {
+            let old = self.before.pointer(pointer).and_then(scalar);
+            let new = self.after.pointer(pointer).and_then(scalar);
+
+            let was_open = old.as_deref() == Some(open_value);
+            let will_be_open = match new {
+                Some(value) => value == open_value,
+                // A removed setting counts as open, unless it has to be switched on for that.
+                None => old.is_some() && open_value != "true",
+            };
+
+            if will_be_open && !was_open {
+                let name = pointer.rsplit('/').next().unwrap_or(pointer);
+                found.push(Widening::of(RightChange::Grant, &json!({ name: open_value })));
+            }
+        }
+        found
+    }
+
+    /// Compares the rules of security groups, and the resources that stand for a statement.
+    fn of_type(&self) -> Vec<Widening<'v>> {
+        let Self { before, after, .. } = *self;
+        match facts(self.type_name).grant {
+            Some(Grant::Rules) => {
+                let mut found = added_rules(
+                    RightChange::LetIn,
+                    &before["SecurityGroupIngress"],
+                    &after["SecurityGroupIngress"],
+                );
+                found.extend(added_rules(RightChange::LetOut, &before[EGRESS], &after[EGRESS]));
+                found
+            }
+            Some(Grant::Ingress) => added_rules(RightChange::LetIn, before, after),
+            Some(Grant::Egress) => added_rules(RightChange::LetOut, before, after),
+            Some(Grant::Statement(statement)) if !strictly_equal(before, after) => {
+                vec![Widening::of(RightChange::Allow, &statement(after))]
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Whether the resources of a type are policies that other resources hold.
+pub(super) fn is_policy(type_name: &ResourceType) -> bool {
+    type_name.ends_with("Policy")
+}
+
+/// Returns the items of one list that another one lacks.
+fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
+    let others = list(other);
+    list(one).into_iter().filter(|item| !others.iter().any(|other| strictly_equal(other, item))).collect()
+}
+
+/// Whether a statement is another one again, for resources that do not exist yet.
+fn is_for_successor(old: &Value, new: &Value) -> bool {
+    let before = list(&old["Resource"]);
+    let after = list(&new["Resource"]);
+    let is_new = |value: &&Value| before.contains(value) || has_unknown(value);
+    before.len() == after.len()
+        && after.iter().all(is_new)
+        && properties(old, new)
+            .into_iter()
+            .all(|name| name == "Resource" || strictly_equal(&old[name], &new[name]))
+}
+
+/// Returns the new rules of a security group. Another description does not make a rule new.
+fn added_rules<'v>(change: RightChange, before: &Value, after: &Value) -> Vec<Widening<'v>> {
+    let old_rules: Vec<Value> = list(before).into_iter().map(without_description).collect();
+
+    let mut found = Vec::new();
+    for rule in list(after) {
+        let new = without_description(rule);
+        let existed = old_rules.iter().any(|old| strictly_equal(old, &new));
+        if !existed && !matches_no_traffic(rule) {
+            found.push(Widening::of(change, rule));
+        }
+    }
+    found
+}
+
+fn without_description(rule: &Value) -> Value {
+    let mut rule = rule.clone();
+    rule.as_object_mut().map(|fields| fields.shift_remove("Description"));
+    rule
+}
+
+/// Whether a value is a policy whose statements are not known: it is no JSON, a secret, or known only during the deploy.
+fn is_unreadable_policy(property: &str, value: &Value) -> bool {
+    let is_policy = ["Policy", "PolicyDocument", "PolicyText"].iter().any(|end| property.ends_with(end));
+    let is_hidden = |text: &str| {
+        text.starts_with(['(', '*'])
+            || text.starts_with("{{")
+            || text.contains("Statement") && serde_json::from_str::<Value>(text).is_err()
+    };
+    is_policy && value.as_str().is_some_and(is_hidden)
+}
