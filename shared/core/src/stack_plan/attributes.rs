@@ -7,7 +7,7 @@ use crate::json;
 use crate::name::ResourceType;
 use crate::resource_types::{decides_stream, facts, is_table_stream};
 use crate::safeguard::Safeguard;
-use crate::schema::{self, PropertyPath, TypeSchema};
+use crate::schema::{self, PropertyPath};
 use crate::state::{GIVEN_NAME, ResourceState};
 use crate::template::ChangeLikelihood;
 use crate::value::{MASK, Node, strictly_equal};
@@ -73,58 +73,77 @@ impl Update {
 
     /// Returns how likely a value is to change that every update renews, such as a version.
     pub(crate) fn of_any_change(&self) -> ChangeLikelihood {
-        if self.changed.is_empty() {
-            self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
-        } else {
-            ChangeLikelihood::OnUpdate
-        }
+        if self.changed.is_empty() { self.of_inputs() } else { ChangeLikelihood::OnUpdate }
     }
 
+    /// Predicts what `Fn::GetAtt` returns for an attribute after the update.
     pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
         let type_name = state.type_name();
         let before = state.properties();
         let value =
             state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
         let text = value.and_then(json::scalar).unwrap_or_default();
-        if is_table_stream(type_name, name)
-            && value.is_some()
-            && !self.changed.iter().any(|property| decides_stream(property))
-        {
-            return Outlook::MayChange(self.likelihood.unwrap_or(ChangeLikelihood::Unexpected));
+
+        if is_table_stream(type_name, name) {
+            let keeps_stream =
+                value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
+            return Outlook::MayChange(if keeps_stream { self.of_inputs() } else { self.of_any_change() });
         }
-        let is_unpredictable = schema::is_custom(type_name)
-            || is_table_stream(type_name, name)
-            || facts(type_name).versions.contains(&name)
-            || self.changes_arn && text.starts_with("arn:");
-        if is_unpredictable {
+
+        let is_version = facts(type_name).versions.contains(&name);
+        let is_changing_arn = self.changes_arn && text.starts_with("arn:");
+        if schema::is_custom(type_name) || is_version || is_changing_arn {
             return Outlook::MayChange(self.of_any_change());
         }
+
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
             return Outlook::Stays;
         }
-        if before.get(name).is_some_and(|property| value.is_none_or(|value| strictly_equal(value, property)))
+
+        if let Some(property) = before.get(name)
+            && value.is_none_or(|value| strictly_equal(value, property))
         {
-            return match self.desired.get(name) {
-                _ if self.changed.iter().all(|changed| changed != name) => {
-                    self.likelihood.map_or(Outlook::Stays, Outlook::MayChange)
-                }
-                Some(desired) if is_plain(desired) => Outlook::Becomes(
-                    Node::literal(desired),
-                    self.likelihood.unwrap_or(ChangeLikelihood::Unexpected),
-                ),
-                _ => Outlook::MayChange(ChangeLikelihood::OnUpdate),
-            };
+            return self.repeated_property(name);
         }
-        let last = name.rsplit('.').next().unwrap_or(name);
-        let is_made_from = |property: &String| {
-            let old = json::scalar(&before[property]);
-            last.ends_with(property.as_str())
-                || old.is_some_and(|old| text.split([':', '/', '.']).any(|part| part == old))
-        };
-        let is_locator = LOCATORS.iter().any(|ending| last.ends_with(ending))
-            && !VOLATILE.iter().any(|word| name.contains(word));
-        let stays = is_locator && !self.changed.iter().any(is_made_from);
-        Outlook::MayChange(if stays { ChangeLikelihood::Unexpected } else { self.of_any_change() })
+
+        // An address or a name is expected to stay, unless it is built from a property that changes.
+        if is_locator(name) && !self.changes_source_of(name, &text, before) {
+            return Outlook::MayChange(ChangeLikelihood::Unexpected);
+        }
+        Outlook::MayChange(self.of_any_change())
+    }
+
+    /// Predicts an attribute that has the name and the value of a property.
+    fn repeated_property(&self, name: &str) -> Outlook {
+        let is_changed = self.changed.iter().any(|changed| changed == name);
+        if !is_changed {
+            return self.likelihood.map_or(Outlook::Stays, Outlook::MayChange);
+        }
+
+        match self.desired.get(name) {
+            Some(desired) if is_plain(desired) => Outlook::Becomes(Node::literal(desired), self.of_inputs()),
+            _ => Outlook::MayChange(ChangeLikelihood::OnUpdate),
+        }
+    }
+
+    /// Whether the update changes a property from which an attribute seems to be built, as `Endpoint.Port` is from `Port`.
+    fn changes_source_of(&self, attribute: &str, value: &str, before: &Value) -> bool {
+        for property in &self.changed {
+            if last_segment(attribute).ends_with(property.as_str()) {
+                return true;
+            }
+
+            let Some(old) = json::scalar(&before[property]) else { continue };
+            if value.split([':', '/', '.']).any(|part| part == old) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns how likely the values are to change that the resource gets from others.
+    fn of_inputs(&self) -> ChangeLikelihood {
+        self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
     }
 }
 
@@ -188,10 +207,13 @@ fn changes_arn(step: &Step) -> bool {
     if step.operation != Operation::Update {
         return false;
     }
-    let before = state.properties();
+
+    // The partition, the service, the region and the account come first in an ARN, and never change.
     let attributes = state.attributes();
     let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
     let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
+
+    let before = state.properties();
     step.why
         .iter()
         .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| parts.contains(&old)))
@@ -199,15 +221,29 @@ fn changes_arn(step: &Step) -> bool {
 
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.
 fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
+    if is_table_stream(type_name, attribute) || facts(type_name).versions.contains(&attribute) {
+        return false;
+    }
+    let Some(schema) = schema::lookup(type_name) else { return false };
+
     let path = PropertyPath::new([attribute]);
-    let is_fixed = |schema: &TypeSchema| {
-        let is_id = attribute.ends_with("Id") || DEFAULTS_OF_VPC.contains(&attribute);
-        let is_named_so = schema.is_read_only(&path) && (is_id || attribute.ends_with("Arn"));
-        is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
-    };
-    !is_table_stream(type_name, attribute)
-        && !facts(type_name).versions.contains(&attribute)
-        && schema::lookup(type_name).as_deref().is_some_and(is_fixed)
+    if schema.create_only.contains(&path) || schema.primary_identifier.contains(&path) {
+        return true;
+    }
+
+    let is_id_or_arn =
+        attribute.ends_with("Id") || attribute.ends_with("Arn") || DEFAULTS_OF_VPC.contains(&attribute);
+    is_id_or_arn && schema.is_read_only(&path)
+}
+
+/// Whether the name of an attribute suggests a stable address or name, such as `Endpoint.Address`.
+fn is_locator(attribute: &str) -> bool {
+    let is_volatile = VOLATILE.iter().any(|word| attribute.contains(word));
+    !is_volatile && LOCATORS.iter().any(|ending| last_segment(attribute).ends_with(ending))
+}
+
+fn last_segment(attribute: &str) -> &str {
+    attribute.rsplit('.').next().unwrap_or(attribute)
 }
 
 #[cfg(test)]

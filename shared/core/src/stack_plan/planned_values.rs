@@ -12,8 +12,8 @@ use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::name::{ExportName, ResourceType};
 use crate::resource_types::facts;
-use crate::schema::{self, PropertyPath, TypeSchema};
-use crate::state::Record;
+use crate::schema;
+use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::APPLICATION;
 use crate::template::{ChangeLikelihood, Imports, OutputRead, Resources};
 use crate::value::{Node, Piece, Reason, Text};
@@ -122,10 +122,17 @@ impl<'a> PlannedResources<'a> {
     }
 
     /// Notes that the evaluation uses a value which may change, and returns whether that counts as unknown.
-    fn is_unknown(&self, from: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
-        let Some(from) = from.into_iter().min() else { return false };
-        self.met.set(Some(self.met.get().map_or(from, |met| met.min(from))));
-        self.likelihood.get() >= Some(from)
+    fn is_unknown(&self, likelihoods: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
+        // The most likely change sorts first.
+        let Some(most_likely) = likelihoods.into_iter().min() else { return false };
+        self.note_use(most_likely);
+
+        self.likelihood.get().is_some_and(|threshold| most_likely <= threshold)
+    }
+
+    fn note_use(&self, likelihood: ChangeLikelihood) {
+        let so_far = self.met.get().unwrap_or(likelihood);
+        self.met.set(Some(so_far.min(likelihood)));
     }
 }
 
@@ -145,14 +152,14 @@ impl Resources for PlannedResources<'_> {
         if planned_change == PlannedChange::New {
             return pending(address, None);
         }
-        let in_place = self.updates.borrow().get(address).and_then(|update| {
-            let type_name = state.type_name();
-            let is_version = facts(type_name).versions.contains(&"Ref");
+
+        let type_name = state.type_name();
+        let in_place = match self.updates.borrow().get(address) {
+            Some(update) if facts(type_name).versions.contains(&"Ref") => Some(update.of_any_change()),
             // An update may give a policy another name.
-            is_version
-                .then(|| update.of_any_change())
-                .or(schema::is_expanded(type_name).then_some(ChangeLikelihood::Unexpected))
-        });
+            Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),
+            _ => None,
+        };
         if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
             return pending(address, None);
         }
@@ -167,15 +174,17 @@ impl Resources for PlannedResources<'_> {
         if planned_change == PlannedChange::New {
             return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
         }
+
         let known = attribute(address, state, name);
-        let may_come = || {
-            let lacks = |name: &str| attribute(address, state, name).is_err();
-            planned_change != PlannedChange::Stays && may_come_with_update(state.type_name(), name, &lacks)
-        };
-        if known.is_err() && (may_come() || can_be_read(state, name)) {
-            self.is_unknown([ChangeLikelihood::OnUpdate]);
-            return Ok(pending(address, Some(name)));
+        if known.is_err() {
+            let may_come =
+                planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
+            if may_come || can_be_read(state, name) {
+                self.note_use(ChangeLikelihood::OnUpdate);
+                return Ok(pending(address, Some(name)));
+            }
         }
+
         let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
         let (known, in_place) = match outlook {
             Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
@@ -221,17 +230,20 @@ pub(crate) fn has_to_be_read(type_name: &ResourceType) -> bool {
     !facts.update_returns_version && !facts.versions.is_empty()
 }
 
-/// Whether an update may give a resource an attribute that it lacks: a table a stream, a custom resource what its handler answers,
-/// and another version of an application other outputs.
-fn may_come_with_update(type_name: &ResourceType, attribute: &str, lacks: &dyn Fn(&str) -> bool) -> bool {
-    let top = attribute.split('.').next().unwrap_or_default();
-    let is_returned = |schema: &TypeSchema| {
-        // A part of something that is there has to be in the schema, because it may be a mistake.
-        let is_listed =
-            |path: &PropertyPath| path.segments().join(".") == attribute || path.top() == top && lacks(top);
-        schema.read_only.is_empty() || schema.read_only.iter().any(is_listed)
-    };
-    type_name == APPLICATION
-        || schema::is_custom(type_name)
-        || schema::lookup(type_name).as_deref().is_some_and(is_returned)
+/// Whether an update may give a resource an attribute that it lacks. A table may get a stream, the handler of a custom resource
+/// may return anything, and another version of an application may have other outputs.
+fn may_come_with_update(address: &ResourceAddress, state: &ResourceState, name: &str) -> bool {
+    let type_name = state.type_name();
+    if type_name == APPLICATION || schema::is_custom(type_name) {
+        return true;
+    }
+
+    let Some(schema) = schema::lookup(type_name) else { return false };
+    if schema.read_only.is_empty() || schema.read_only.iter().any(|path| path.segments().join(".") == name) {
+        return true;
+    }
+
+    // If the resource has `Endpoint` already, a part of it that the schema does not list is probably misspelt.
+    let top = name.split('.').next().unwrap_or_default();
+    schema.read_only.iter().any(|path| path.top() == top) && attribute(address, state, top).is_err()
 }

@@ -51,23 +51,34 @@ pub(crate) struct Tracer<'d> {
 impl Tracer<'_> {
     /// Returns where the exports of the stack at a path come from.
     pub fn origins(self, path: &StackPath, listing: &OutputEntries) -> Provenances {
-        let exports = listing.entries.iter().filter(|(_, state)| state.export);
-        let traced = exports.filter_map(|(name, state)| {
-            let mut provenance =
-                Provenance { value: Some(digest(&state.value.stored().ok()?)), ..Provenance::default() };
-            let (used, value) = self.watch(None, |known| self.tree.output_value(path, &state.output, known));
-            // A nested stack is evaluated with all of its parameters, also with those that the output does not use.
-            let matters = |source: &ValueOrigin| {
-                self.tree.stacks().nth(1).is_none()
-                    || self.watch(Some(source), |known| self.tree.output_value(path, &state.output, known)).1
-                        != value
-            };
-            for (source, given) in used.iter().filter(|(source, _)| matters(source)) {
-                self.add(source, given, &mut provenance);
+        let mut origins = Provenances::new();
+
+        for (name, entry) in listing.entries.iter().filter(|(_, entry)| entry.export) {
+            let Ok(stored) = entry.value.stored() else { continue };
+
+            let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };
+            for (source, value) in self.sources_of(|known| self.tree.output_value(path, &entry.output, known))
+            {
+                self.add(&source, &value, &mut provenance);
             }
-            Some((name.clone(), vec![provenance]))
-        });
-        traced.collect()
+            origins.insert(name.clone(), vec![provenance]);
+        }
+        origins
+    }
+
+    /// Returns the resources and imports on which the result of an expression depends, with their values.
+    fn sources_of(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<(ValueOrigin, Value)> {
+        let (mut sources, result) = self.watch(None, &evaluate);
+
+        // A nested stack is evaluated with all of its parameters, also with those that the expression does not use.
+        let has_nested_stacks = self.tree.stacks().nth(1).is_some();
+        if has_nested_stacks {
+            sources.retain(|(source, _)| {
+                let (_, result_without_source) = self.watch(Some(source), &evaluate);
+                result_without_source != result
+            });
+        }
+        sources
     }
 
     /// Adds a source of a value. An attribute that repeats what its resource was given also comes from there.
@@ -82,16 +93,10 @@ impl Tracer<'_> {
             ValueOrigin::Resource(id) => {
                 let Some(state) = self.record.view(id) else { return };
                 provenance.resources.insert(fingerprint(state), Vec::new());
-                let is_own_name =
-                    |text: &str| !schema::is_custom(state.type_name()) && state.id().contains(text);
-                let repeats = |given: &Value| {
-                    texts(given).any(|given| {
-                        !is_own_name(given) && texts(value).any(|text| contains_name(text, given))
-                    })
-                };
+
                 // The recursion ends, because resources do not depend on each other in a circle.
                 let (used, _) = self.watch(None, |known| self.tree.properties(id, known));
-                for (source, given) in used.iter().filter(|(_, given)| repeats(given)) {
+                for (source, given) in used.iter().filter(|(_, given)| repeats_input(state, value, given)) {
                     self.add(source, given, provenance);
                 }
             }
@@ -110,11 +115,23 @@ impl Tracer<'_> {
     }
 }
 
+/// Whether an attribute of a resource contains a value that the resource was given. Its own name does not count.
+fn repeats_input(state: &ResourceState, attribute: &Value, input: &Value) -> bool {
+    for given in texts(input) {
+        let is_own_name = !schema::is_custom(state.type_name()) && state.id().contains(given);
+        if !is_own_name && texts(attribute).any(|text| contains_name(text, given)) {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns a text, or the texts in a list.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
 }
 
+/// Gives an expression the recorded values, and notes which of them it asks for. The `hidden` one is given as unknown.
 struct Watcher<'w> {
     tracer: Tracer<'w>,
     hidden: Option<&'w ValueOrigin>,

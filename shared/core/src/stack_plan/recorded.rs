@@ -64,20 +64,34 @@ pub(super) fn reference(state: &ResourceState) -> Node {
     {
         return secret;
     }
-    let model = || {
-        let mut model = if schema::refers_by_property(type_name) { state.model() } else { Value::Null };
-        // It counts whether the template sets the property, and not whether it was read as an attribute.
-        if let (Some((name, _)), Some(model)) = (facts(type_name).reference_without, model.as_object_mut()) {
-            model.retain(|known, _| known != name || state.properties().get(name).is_some());
-        }
-        model
-    };
-    if !state.is_by_cloud_control() {
-        let identifier = tool_identifier(state);
-        let referred = identifier.map(|identifier| schema::reference(type_name, &identifier, &model()));
-        return Node::text(referred.unwrap_or_else(|| state.id().to_string()));
+
+    if state.is_by_cloud_control() {
+        return Node::text(schema::reference(type_name, state.id(), &model_for_reference(state)));
     }
-    Node::text(schema::reference(type_name, state.id(), &model()))
+    match tool_identifier(state) {
+        Some(identifier) => {
+            Node::text(schema::reference(type_name, &identifier, &model_for_reference(state)))
+        }
+        None => Node::text(state.id()),
+    }
+}
+
+/// Returns the properties and attributes from which `Ref` is computed, or null if the identifier is enough for that.
+fn model_for_reference(state: &ResourceState) -> Value {
+    let type_name = state.type_name();
+    if !schema::refers_by_property(type_name) {
+        return Value::Null;
+    }
+
+    // For some types, `Ref` depends on whether the template sets a property. A value that only AWS has returned must not count.
+    let mut model = state.model();
+    if let Some((name, _)) = facts(type_name).reference_without
+        && state.properties().get(name).is_none()
+        && let Some(members) = model.as_object_mut()
+    {
+        members.shift_remove(name);
+    }
+    model
 }
 
 /// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (requirement S15). If a secret is
@@ -91,21 +105,22 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     }
 
     let type_name = state.type_name();
-    let of =
-        |model: Option<&'_ Value>| model.and_then(|model| schema::attribute(type_name, model, name)).cloned();
+    let is_custom = schema::is_custom(type_name);
+    let returned =
+        state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
     // A custom resource has only the attributes that its handler returned.
-    let custom = schema::is_custom(type_name);
-    let returned = of(state.stored_attributes());
-    let sent = of((!custom).then(|| state.properties()));
-    match (returned, sent) {
-        (Some(returned), sent) if sent.as_ref() != Some(&returned) => {
-            let answered = state.own().answered.as_str().unwrap_or_default();
-            let identifier =
-                if custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
-            return Ok(seen(&returned, type_name, identifier, name));
-        }
-        (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, state.own().texts.as_ref())),
-        _ => {}
+    let sent = if is_custom { None } else { schema::attribute(type_name, state.properties(), name) };
+
+    if let Some(returned) = returned
+        && sent != Some(returned)
+    {
+        let answered = state.own().answered.as_str().unwrap_or_default();
+        let identifier =
+            if is_custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
+        return Ok(seen(returned, type_name, identifier, name));
+    }
+    if let Some(sent) = sent {
+        return Ok(placeholders::lift_part(sent, state.own().texts.as_ref()));
     }
 
     if state.is_unfinished() {
@@ -113,7 +128,15 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
         return Ok(pending(address, Some(name)));
     }
 
-    let model = if custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
+    Err(missing_attribute(address, state, name))
+}
+
+fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Error {
+    let type_name = state.type_name();
+    let is_custom = schema::is_custom(type_name);
+
+    let model =
+        if is_custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
     let known: Vec<&str> =
         model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
     let mut error =
@@ -124,29 +147,43 @@ pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
         error = error.hint(format!("did you mean `{near}`?"));
     }
 
+    // Cloud Control cannot tell the attributes of a custom resource, or of a resource that CloudFormation manages.
+    let is_in_cloudformation = state.stack().is_some();
+    let has_only_used_attributes = if is_custom {
+        state.is_imported() || is_in_cloudformation
+    } else {
+        state.is_imported() && is_in_cloudformation
+    };
+
     if state.is_imported() && state.changed_by_hand().next().is_some() {
         error = error.hint(format!("an import does not change `{address}`; import it first, and use the attribute from the next deploy on"));
-    } else if state.is_imported() && custom || state.stack().is_some() && (custom || state.is_imported()) {
+    } else if has_only_used_attributes {
         error = error.hint(format!(
             "an adoption learns only the attributes that are in use; change a property of `{address}` in the same deploy, so that it returns this one too"
         ));
     }
-    Err(error)
+    error
 }
 
 /// Whether AWS can tell an attribute that a resource state lacks. The command line tool does not record all of them,
 /// and cdkd reads those that are also properties only when a template asks for them.
 pub(super) fn can_be_read(state: &ResourceState, name: &str) -> bool {
+    if state.stack().is_some() || state.is_unfinished() {
+        return false;
+    }
+    let Some(schema) = schema::lookup(state.type_name()) else { return false };
+    if !schema.provisionable() {
+        return false;
+    }
+
     let top = name.split('.').next().unwrap_or_default();
+    let is_read_on_demand = schema.more_attributes.iter().any(|known| known == top);
+    if is_read_on_demand {
+        return true;
+    }
+
     let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
-    let is_listed = |schema: &schema::TypeSchema| {
-        let is_kept = names_of_attributes(schema).any(|known| known == top);
-        schema.provisionable()
-            && (is_kept && may_be_missing || schema.more_attributes.iter().any(|known| known == top))
-    };
-    state.stack().is_none()
-        && !state.is_unfinished()
-        && schema::lookup(state.type_name()).as_deref().is_some_and(is_listed)
+    may_be_missing && names_of_attributes(&schema).any(|known| known == top)
 }
 
 /// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
