@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
 
 use indexmap::IndexMap;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::deletes::{deletes_in, deletion_policy};
 use super::masked;
@@ -287,8 +287,7 @@ impl Planner<'_> {
         let is_certain = desired.unknown().is_none();
         let with_unknowns = (!is_certain).then(|| desired.clone());
         let before = state.map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
-        let mut desired = with_stack_tags(schema, desired.into_preview(), &tags);
-        schema::coerce(schema, &mut desired);
+        let mut desired = in_recorded_form(schema, desired, &tags);
         for name in unread {
             if let Some(value) = before.get(&name) {
                 desired[name.as_str()] = value.clone();
@@ -345,25 +344,20 @@ impl Planner<'_> {
 
         // An update may turn out to need a replacement once all values are known. The plan has to say so, or the deploy may not do it.
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
-        let may_replace = is_in_place
-            && state.is_some_and(|state| {
-                let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(state);
-                let at_worst = || {
-                    let evaluate = || self.tree.properties(address, self.known());
-                    let Ok(worst) =
-                        self.planned_values.with_unknown_up_to(ChangeLikelihood::Unexpected, evaluate)
-                    else {
-                        return true;
-                    };
-                    let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);
-                    schema::coerce(schema, &mut worst);
-                    needs_new(&worst)
-                };
-                // A value that may only be masked never allows a loss of data.
-                let if_different =
+        let may_replace = match state {
+            Some(state) if is_in_place => {
+                // A masked value may turn out to differ, but that never allows the replacement of a stateful resource.
+                let by_masked_value =
                     assumed.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
-                is_doubtful || if_different || needs_new(&desired) || uses_changing_value && at_worst()
-            });
+
+                if is_doubtful || by_masked_value || change.may_replace(state) {
+                    true
+                } else {
+                    uses_changing_value && self.may_replace_if_inputs_change(address, state, change, &tags)
+                }
+            }
+            _ => false,
+        };
 
         let action = Action { provider, operation, why };
         let mut step = self.step_of(address, resource, action, desired, self.record.resource(address))?;
@@ -372,6 +366,24 @@ impl Planner<'_> {
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
+    }
+
+    /// Whether a resource may need a replacement if every value changes that earlier steps or stacks could change.
+    fn may_replace_if_inputs_change(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+        change: PropertyChange<'_>,
+        tags: &Map<String, Value>,
+    ) -> bool {
+        let evaluate = || self.tree.properties(address, self.known());
+        let Ok(worst_case) = self.planned_values.with_unknown_up_to(ChangeLikelihood::Unexpected, evaluate)
+        else {
+            return true;
+        };
+
+        let desired = in_recorded_form(change.schema, worst_case, tags);
+        PropertyChange { desired: &desired, ..change }.may_replace(state)
     }
 
     /// Evaluates the properties of a resource. A hidden attribute can be split, or name something, if its handler runs first.
@@ -592,6 +604,13 @@ impl Planner<'_> {
             has_data_volume,
         })
     }
+}
+
+/// Adds the tags of the stack to evaluated properties, and gives the values the types of the schema, as in the record.
+fn in_recorded_form(schema: &TypeSchema, properties: Node, tags: &Map<String, Value>) -> Value {
+    let mut properties = with_stack_tags(schema, properties.into_preview(), tags);
+    schema::coerce(schema, &mut properties);
+    properties
 }
 
 /// Whether the dependencies or policies on record differ from those in the template, or the record has the resource as a leftover.

@@ -48,6 +48,7 @@ impl PropertyChange<'_> {
         if changed.is_empty() {
             return RequiredChange::Same;
         }
+
         // CloudFormation replaces the resource within its stack, because the instances know the name of that stack, or because a
         // function that a macro has created keeps its name.
         let keeps_stack = provider.has_own_stack()
@@ -55,14 +56,17 @@ impl PropertyChange<'_> {
         if keeps_stack || !provider.has_schema() {
             return RequiredChange::Update { changed };
         }
+
         // CloudFormation cannot update a wait condition.
         if provider.has_own_stack() && schema.type_name == WAIT_CONDITION {
             return RequiredChange::Replace { because: changed };
         }
+
         let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
         let certain = facts(&schema.type_name).replaced_because.and_then(|find| find(before, desired));
         because.extend(certain.map(str::to_owned));
+
         if !because.is_empty() {
             RequiredChange::Replace { because }
         } else if schema.provisionable() && !schema.mutable() {
@@ -80,6 +84,7 @@ impl PropertyChange<'_> {
         let is_hidden = || facts(type_name).hidden_scope(properties).is_some();
         // What another tool has created gets a single-resource stack only by a replacement.
         let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
+
         match self.required() {
             RequiredChange::Same if state.is_incomplete() || state.is_doubtful() => {
                 RequiredChange::Update { changed: Vec::new() }
@@ -112,16 +117,20 @@ impl PropertyChange<'_> {
         is_forced: bool,
         outdated_by: Option<String>,
     ) -> Result<RequiredChange> {
-        let change = if state.type_name() != self.schema.type_name {
+        if state.type_name() != self.schema.type_name {
             super::nested::check_type(state.type_name(), &self.schema.type_name)?;
             return Ok(RequiredChange::Replace { because: vec!["Type".to_owned()] });
-        } else if is_forced {
-            RequiredChange::Replace { because: vec![super::FORCED.to_owned()] }
-        } else if let Some(source) = outdated_by {
+        }
+        if !is_forced && let Some(source) = outdated_by {
             return Ok(RequiredChange::Replace { because: vec![source] });
+        }
+
+        let change = if is_forced {
+            RequiredChange::Replace { because: vec![super::FORCED.to_owned()] }
         } else {
             self.required_for(state)
         };
+
         if let RequiredChange::Replace { because } = &change {
             check_identity(self.schema, state, self.desired, because)?;
         }
@@ -159,36 +168,56 @@ pub fn check_identity(
 /// resource, so that the two cannot exist at the same time (requirement P11). There are none if the new resource
 /// gets another name, or if the type deletes the old one first.
 pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
-    // A name is unique only within its parent.
-    let scope = facts(&schema.type_name).name_scope.iter().map(|name| PropertyPath::new([*name]));
-    // AWS refuses the create if such a property is no parent after all.
-    let is_named_globally = matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
-    let may_be_parent = |path: &&PropertyPath| {
-        let name = path.to_string();
-        !is_named_globally
-            && schema.required.contains(&name)
-            && ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|end| name.ends_with(end))
-    };
-    let scope = scope.chain(schema.create_only.iter().filter(may_be_parent).cloned());
-    let identifiers = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
-    if schema.goes_first(before)
-        || scope.chain(identifiers.cloned()).any(|path| path.differs(before, desired))
-    {
+    if schema.goes_first(before) || changes_parent(schema, before, desired) {
         return Vec::new();
     }
-    let kept = |path: &PropertyPath| {
-        path.first(desired).is_some_and(|new| path.first(before).is_some_and(|old| loosely_equal(old, new)))
-    };
-    if let Some(naming) = &schema.name {
-        let name = PropertyPath::new([naming.property.clone()]);
-        if kept(&name) {
-            return vec![naming.property.clone()];
-        }
+
+    let mut identifiers =
+        schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+    if identifiers.any(|path| path.differs(before, desired)) {
+        return Vec::new();
     }
-    if !schema.primary_identifier.is_empty() && schema.primary_identifier.iter().all(kept) {
+
+    if let Some(naming) = &schema.name
+        && keeps_value(&PropertyPath::new([naming.property.as_str()]), before, desired)
+    {
+        return vec![naming.property.clone()];
+    }
+    if schema.primary_identifier.iter().all(|path| keeps_value(path, before, desired)) {
         return schema.primary_identifier.iter().map(ToString::to_string).collect();
     }
     Vec::new()
+}
+
+/// Whether a resource gets another parent, as when a service moves to another cluster. Its name is unique only within the parent.
+fn changes_parent(schema: &TypeSchema, before: &Value, desired: &Value) -> bool {
+    let known_parents = facts(&schema.type_name).name_scope;
+    if known_parents.iter().any(|name| PropertyPath::new([*name]).differs(before, desired)) {
+        return true;
+    }
+
+    let is_identified_by_name_alone =
+        matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
+    if is_identified_by_name_alone {
+        return false;
+    }
+
+    // If the guess is wrong, AWS refuses the create.
+    schema.create_only.iter().any(|path| looks_like_parent(schema, path) && path.differs(before, desired))
+}
+
+fn looks_like_parent(schema: &TypeSchema, path: &PropertyPath) -> bool {
+    let name = path.to_string();
+    let is_reference = ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|ending| name.ends_with(ending));
+    is_reference && schema.required.contains(&name)
+}
+
+/// Whether a property is set before and after a change, and to the same value.
+fn keeps_value(path: &PropertyPath, before: &Value, desired: &Value) -> bool {
+    match (path.first(before), path.first(desired)) {
+        (Some(old), Some(new)) => loosely_equal(old, new),
+        _ => false,
+    }
 }
 
 /// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the

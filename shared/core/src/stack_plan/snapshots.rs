@@ -1,5 +1,8 @@
-//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows
-//! its sources (requirement P36).
+//! Decides when a Lambda version, an API deployment or a state machine version has to be recreated (requirement P36).
+//!
+//! Such a resource is called a [snapshot](crate::resource_types::Snapshot) here, because it freezes the configuration of other
+//! resources, its sources. It has nothing to do with the snapshot of a database. Its state has a digest of the sources at the time
+//! of its creation, and it is outdated once they have another digest.
 
 use serde_json::Value;
 
@@ -101,19 +104,26 @@ impl<'c> Capture<'c> {
 
     /// Returns the resources of a record that are captured.
     pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r ResourceAddress, &'r ResourceState)> {
-        let further = |address: &&ResourceAddress| {
-            let part =
-                record.view(address).filter(|state| self.facts.has_indirect_parts && self.is_part(state));
-            part.into_iter().flat_map(ResourceState::depends_on).collect()
-        };
-        let needs = reachable(self.needs.iter(), further);
-        let candidates = record
-            .resource_states()
-            .filter(|(_, state)| self.facts.sources.contains(&state.type_name().as_str()));
-        let is_source = |(address, state): &(&ResourceAddress, &ResourceState)| {
-            names(&self.properties, state.id()) || needs.contains(address) && self.is_part(state)
-        };
-        candidates.filter(is_source).collect()
+        let needs = reachable(self.needs.iter(), |address: &&ResourceAddress| match record.view(address) {
+            Some(state) if self.facts.has_indirect_parts && self.is_part(state) => {
+                state.depends_on().collect()
+            }
+            _ => Vec::new(),
+        });
+
+        let mut sources = Vec::new();
+        for (address, state) in record.resource_states() {
+            if !self.facts.sources.contains(&state.type_name().as_str()) {
+                continue;
+            }
+
+            let is_subject = names(&self.properties, state.id());
+            let is_needed_part = needs.contains(&address) && self.is_part(state);
+            if is_subject || is_needed_part {
+                sources.push((address, state));
+            }
+        }
+        sources
     }
 
     /// Returns the source that the snapshot names: its function, API or state machine.
@@ -192,18 +202,32 @@ impl<'c> Capture<'c> {
         Some(state)
     }
 
-    /// Returns what the resource state of a snapshot says that is made now. `is_wanted` says whether the templates have
-    /// a resource.
-    fn state(&self, record: &Record, is_wanted: &dyn Fn(&ResourceAddress) -> bool) -> Option<String> {
-        let has_leftovers = self.facts.parent.is_some()
-            && (record.resource_states().any(|(id, state)| self.is_part(state) && !is_wanted(id))
-                || record
-                    .pending_resources()
-                    .any(|(_, pending)| self.is_part(pending) && pending.destination().is_none()));
+    /// Returns the source digest for a snapshot that is created now. `is_wanted` says whether the templates have a resource.
+    fn digest_to_record(
+        &self,
+        record: &Record,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) -> Option<String> {
         if self.has_fresh_import(record) {
             return Some(AS_IMPORTED.to_owned());
         }
-        if has_leftovers { Some(WITH_LEFTOVERS.to_owned()) } else { self.digest(record) }
+        if self.has_parts_to_delete(record, is_wanted) {
+            return Some(WITH_LEFTOVERS.to_owned());
+        }
+        self.digest(record)
+    }
+
+    /// Whether the snapshot would capture a part that the clean-up has yet to delete, such as a removed method of the API.
+    fn has_parts_to_delete(&self, record: &Record, is_wanted: &dyn Fn(&ResourceAddress) -> bool) -> bool {
+        if self.facts.parent.is_none() {
+            return false;
+        }
+        if record.resource_states().any(|(id, state)| self.is_part(state) && !is_wanted(id)) {
+            return true;
+        }
+
+        // A part that has moved to another stack stays in AWS.
+        record.pending_resources().any(|(_, state)| self.is_part(state) && state.destination().is_none())
     }
 
     /// Whether a source was imported, and does not have the properties on record yet.
@@ -221,7 +245,7 @@ impl<'c> Capture<'c> {
         is_wanted: &dyn Fn(&ResourceAddress) -> bool,
     ) {
         state.change_own(|own| {
-            own.source_digest.set(self.state(record, is_wanted));
+            own.source_digest.set(self.digest_to_record(record, is_wanted));
             own.code_digest.set(self.code_digest(record, &[]));
         });
     }
@@ -234,7 +258,7 @@ impl<'c> Capture<'c> {
         is_wanted: &dyn Fn(&ResourceAddress) -> bool,
     ) -> bool {
         let captured = state.own().source_digest.get();
-        captured.is_some() && captured != self.state(record, is_wanted).as_ref()
+        captured.is_some() && captured != self.digest_to_record(record, is_wanted).as_ref()
     }
 
     /// Says whether the snapshot of a resource state shows its sources after some steps. `record` is the one from which
@@ -247,28 +271,58 @@ impl<'c> Capture<'c> {
     ) -> Option<Freshness> {
         let sources = self.sources(record);
         let (first, _) = sources.first()?;
-        let is_source = |step: &&Step| {
-            let is_new_part =
-                step.before.is_none() && self.facts.parent.is_some() && self.needs.contains(&step.id);
-            is_new_part && self.facts.sources.contains(&step.type_name.as_str())
-                || sources.iter().any(|(id, _)| *id == step.id)
-        };
+
         let mut freshness = Freshness::Current;
-        for step in steps.iter().filter(is_source) {
-            let is_same = |old: &ResourceState| {
-                loosely_equal(&self.captured(old.properties().clone()), &self.captured(step.desired.clone()))
-            };
-            match step.operation {
-                Operation::Note => {}
-                Operation::Check | Operation::Update if step.before.as_ref().is_some_and(is_same) => {
-                    if step.operation == Operation::Check || step.may_replace {
-                        freshness = Freshness::Doubtful(step.id.clone());
-                    }
-                }
-                _ => return Some(Freshness::Outdated(step.id.clone())),
+        for step in steps {
+            let is_source = sources.iter().any(|(id, _)| *id == step.id);
+            if !is_source && !self.adds_part(step) {
+                continue;
+            }
+
+            match self.freshness_after(step) {
+                Freshness::Current => {}
+                doubtful @ Freshness::Doubtful(_) => freshness = doubtful,
+                outdated @ Freshness::Outdated(_) => return Some(outdated),
             }
         }
-        let has_changed = self.shown_digest(state, record) != self.digest(record);
-        Some(if has_changed { Freshness::Outdated((*first).to_owned()) } else { freshness })
+
+        // An earlier deploy may have changed a source without recreating the snapshot.
+        if self.shown_digest(state, record) != self.digest(record) {
+            return Some(Freshness::Outdated((*first).to_owned()));
+        }
+        Some(freshness)
+    }
+
+    /// Whether a step creates a further source, such as a new method of the API.
+    fn adds_part(&self, step: &Step) -> bool {
+        if step.before.is_some() || self.facts.parent.is_none() {
+            return false;
+        }
+        self.needs.contains(&step.id) && self.facts.sources.contains(&step.type_name.as_str())
+    }
+
+    /// Says what the step of one source means for the snapshot.
+    fn freshness_after(&self, step: &Step) -> Freshness {
+        if step.operation == Operation::Note {
+            return Freshness::Current;
+        }
+
+        let is_in_place = matches!(step.operation, Operation::Check | Operation::Update);
+        if !is_in_place || self.changes_captured_properties(step) {
+            return Freshness::Outdated(step.id.clone());
+        }
+
+        if step.operation == Operation::Check || step.may_replace {
+            return Freshness::Doubtful(step.id.clone());
+        }
+        Freshness::Current
+    }
+
+    fn changes_captured_properties(&self, step: &Step) -> bool {
+        let Some(state) = &step.before else { return true };
+
+        let before = self.captured(state.properties().clone());
+        let after = self.captured(step.desired.clone());
+        !loosely_equal(&before, &after)
     }
 }
