@@ -17,18 +17,22 @@ use crate::{json, schema, services};
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
     let mut before = with_converted_fixed_values(state);
     take_spelling(state.type_name(), &mut before, || desired.preview());
+
     let has_notes = state.own().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
     if !may_differ && !state.may_deviate() {
         return before;
     }
-    let anew = if may_differ { other_secrets(&state.lifted(), desired) } else { Vec::new() };
+
+    let with_other_secret = if may_differ { other_secrets(&state.lifted(), desired) } else { Vec::new() };
     let mut before = before.into_owned();
     if let Some(properties) = before.as_object_mut() {
-        properties.retain(|name, _| !anew.contains(name));
+        properties.retain(|name, _| !with_other_secret.contains(name));
         for name in state.changed_by_hand() {
             properties.entry(name).and_modify(set_apart);
         }
+
+        // A failed update may have set a property or not, so the next one sends it in any case.
         for (name, attempted) in state.attempted() {
             let known = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
             let mut value = known.cloned().unwrap_or_default();
@@ -72,9 +76,11 @@ fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
     if !json::strings(recorded).any(has_other_spelling) {
         return Cow::Borrowed(recorded);
     }
+
     let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let mut converted = recorded.clone();
     schema::coerce(&schema, &mut converted);
+
     let mut properties = recorded.clone();
     for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
         if let Some(value) = converted.get(path.top()) {
@@ -98,32 +104,31 @@ fn set_apart(value: &mut Value) {
 /// another resource (requirement S18), and a dynamic reference may take the place of a text that only looks
 /// like it (requirement S15).
 fn other_secrets(before: &Node, desired: &Node) -> Vec<String> {
-    fn anew(before: Option<&Node>, desired: &Node) -> bool {
-        match (before, desired) {
-            (Some(text), Node::Text(_))
-                if text.as_plain().is_some_and(|plain| plain.contains("{{resolve:")) =>
-            {
-                !desired.secrets().is_empty()
-            }
-            (Some(Node::Text(before)), Node::Text(desired)) => {
-                // A mask without a note comes from another tool. Nobody can tell which secret it was, so it
-                // is taken to be the same.
-                before.secrets().zip(desired.secrets()).any(|(known, secret)| {
-                    known.minted.is_some() && secret.minted.is_some() && known.minted != secret.minted
-                })
-            }
-            (Some(Node::List(before)), Node::List(desired)) => {
-                desired.iter().enumerate().any(|(index, item)| anew(before.get(index), item))
-            }
-            (Some(Node::Map(before)), Node::Map(desired)) => {
-                desired.iter().any(|(key, item)| anew(before.get(key), item))
-            }
-            _ => false,
-        }
-    }
     let (Node::Map(before), Node::Map(desired)) = (before, desired) else { return Vec::new() };
-    let changed = desired.iter().filter(|(key, item)| anew(before.get(*key), item));
+    let changed = desired.iter().filter(|(key, item)| has_other_secret(before.get(*key), item));
     changed.map(|(key, _)| key.clone()).collect()
+}
+
+fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
+    match (before, desired) {
+        (Some(text), Node::Text(_)) if text.as_plain().is_some_and(|plain| plain.contains("{{resolve:")) => {
+            !desired.secrets().is_empty()
+        }
+        (Some(Node::Text(before)), Node::Text(desired)) => {
+            // A mask without a note comes from another tool. Nobody can tell which secret it was, so it
+            // is taken to be the same.
+            before.secrets().zip(desired.secrets()).any(|(known, secret)| {
+                known.minted.is_some() && secret.minted.is_some() && known.minted != secret.minted
+            })
+        }
+        (Some(Node::List(before)), Node::List(desired)) => {
+            desired.iter().enumerate().any(|(index, item)| has_other_secret(before.get(index), item))
+        }
+        (Some(Node::Map(before)), Node::Map(desired)) => {
+            desired.iter().any(|(key, item)| has_other_secret(before.get(key), item))
+        }
+        _ => false,
+    }
 }
 
 /// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
@@ -136,32 +141,50 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     if changed.is_empty() {
         return Vec::new();
     }
+
     let nothing = Map::new();
     let wanted = desired.as_object().unwrap_or(&nothing);
     let mut operations = Vec::new();
-    for (key, value) in wanted {
-        let path = PropertyPath::new([key.as_str()]);
-        let sent_again = schema.write_only_paths().iter().any(|hidden| {
-            hidden.top() == key
-                && hidden.first(desired).is_some()
-                && !schema.create_only.iter().any(|fixed| fixed.covers(hidden))
-        }) && !facts(&schema.type_name).not_sent_again.contains(&key.as_str())
-            && !does_harm_again(schema, key);
-        let fixed = schema.create_only.iter().any(|create_only| create_only.covers(&path));
-        if changed.contains(key) || (sent_again && !fixed) {
-            let value = updatable(schema, key, value);
-            operations.push(json!({ "op": "add", "path": pointer(key), "value": value }));
+    for (name, value) in wanted {
+        if changed.contains(name) || is_sent_with_every_patch(schema, name, desired) {
+            let value = updatable(schema, name, value);
+            operations.push(json!({ "op": "add", "path": pointer(name), "value": value }));
         }
     }
-    for key in changed.iter().filter(|key| !wanted.contains_key(*key)) {
-        if let Some(Reset::To(default)) = reset(&schema.type_name, key, desired) {
-            operations.push(json!({ "op": "add", "path": pointer(key), "value": default }));
-        } else if !schema.is_write_only(&PropertyPath::new([key.as_str()])) {
-            operations.push(json!({ "op": "remove", "path": pointer(key) }));
+
+    for removed in changed.iter().filter(|name| !wanted.contains_key(*name)) {
+        if let Some(Reset::To(default)) = reset(&schema.type_name, removed, desired) {
+            operations.push(json!({ "op": "add", "path": pointer(removed), "value": default }));
+        } else if !schema.is_write_only(&PropertyPath::new([removed.as_str()])) {
+            operations.push(json!({ "op": "remove", "path": pointer(removed) }));
         }
     }
+
     send_whole_definition(&schema.type_name, wanted, &mut operations);
     operations
+}
+
+/// Whether a property has a write-only value that the live model lacks, and that is safe to send again.
+fn is_sent_with_every_patch(schema: &TypeSchema, name: &str, desired: &Value) -> bool {
+    let has_write_only_value = schema
+        .write_only_paths()
+        .iter()
+        .filter(|path| path.top() == name)
+        .any(|path| path.first(desired).is_some() && !is_within_create_only(schema, path));
+    if !has_write_only_value {
+        return false;
+    }
+
+    let is_exempt = facts(&schema.type_name).not_sent_again.contains(&name);
+    !is_exempt && is_harmless_to_repeat(schema, name)
+}
+
+fn is_harmless_to_repeat(schema: &TypeSchema, name: &str) -> bool {
+    !is_within_create_only(schema, &PropertyPath::new([name])) && !does_harm_again(schema, name)
+}
+
+fn is_within_create_only(schema: &TypeSchema, path: &PropertyPath) -> bool {
+    schema.create_only.iter().any(|create_only| create_only.covers(path))
 }
 
 /// Returns the properties that are removed, and that no [`patch`] resets.
@@ -172,30 +195,43 @@ pub(crate) fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) 
     removed_write_only(schema, before, desired).iter().map(ToString::to_string).chain(never_reset).collect()
 }
 
-/// Returns the write-only properties among those [that AWS keeps](kept_by_aws). A part of a property counts unless another
-/// such part takes its place, as one form of a function's code does for another.
+/// Returns the write-only properties among those [that AWS keeps](kept_by_aws).
 pub(super) fn removed_write_only<'s>(
     schema: &'s TypeSchema,
     before: &Value,
     desired: &Value,
 ) -> Vec<&'s PropertyPath> {
-    let is_set = |path: &PropertyPath| path.first(desired).is_some();
-    let is_kept = |path: &&PropertyPath| {
-        let is_part = path.segments().len() > 1;
-        let has_successor = schema.write_only.iter().any(|other| other.top() == path.top() && is_set(other));
-        // Each form of a definition replaces the others.
-        let is_definition =
-            facts(&schema.type_name).definition.is_some_and(|(prefix, _)| path.top().starts_with(prefix));
-        path.first(before).is_some()
-            && !has_successor
-            && !is_definition
-            && !is_instruction(&schema.type_name, path.top())
-            && !(is_part
-                && (desired.get(path.top()).is_none()
-                    || path.segments().iter().any(|segment| segment == "*")))
-            && reset(&schema.type_name, path.top(), desired).is_none()
-    };
-    schema.write_only.iter().filter(is_kept).collect()
+    let set_before = schema.write_only.iter().filter(|path| path.first(before).is_some());
+    set_before.filter(|path| is_left_behind(schema, path, desired)).collect()
+}
+
+/// Whether AWS keeps the earlier value of a write-only property that the template no longer has.
+fn is_left_behind(schema: &TypeSchema, path: &PropertyPath, desired: &Value) -> bool {
+    let type_name = &schema.type_name;
+    let property = path.top();
+
+    // Another part of the property may take its place, as `Code.S3Key` does for `Code.ZipFile`.
+    let is_still_set =
+        schema.write_only.iter().any(|other| other.top() == property && other.first(desired).is_some());
+    if is_still_set {
+        return false;
+    }
+
+    // Each form of a definition replaces the others.
+    let is_definition = facts(type_name).definition.is_some_and(|(prefix, _)| property.starts_with(prefix));
+    if is_definition || is_instruction(type_name, property) {
+        return false;
+    }
+
+    // A part goes with the property or the list item that contains it.
+    if path.segments().len() > 1 {
+        let is_in_list = path.segments().iter().any(|segment| segment == "*");
+        if is_in_list || desired.get(property).is_none() {
+            return false;
+        }
+    }
+
+    reset(type_name, property, desired).is_none()
 }
 
 /// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
@@ -213,12 +249,14 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
 /// Sends a definition in the form that the template has, instead of the text in the model of AWS.
 fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
     let Some((prefix, as_text)) = facts(type_name).definition else { return };
-    let is_definition = |name: String| name.starts_with(prefix);
-    if !operations.iter().filter_map(patched).any(is_definition)
-        || operations.iter().filter_map(patched).any(|name| name == as_text)
-    {
+
+    let names: Vec<String> = operations.iter().filter_map(patched).collect();
+    let changes_definition = names.iter().any(|name| name.starts_with(prefix));
+    let changes_text = names.iter().any(|name| name == as_text);
+    if !changes_definition || changes_text {
         return;
     }
+
     operations.push(match wanted.get(as_text) {
         Some(text) => json!({ "op": "add", "path": pointer(as_text), "value": text }),
         None => json!({ "op": "remove", "path": pointer(as_text) }),
@@ -257,13 +295,10 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
     }
 
     for name in &schema.required {
-        let whole = PropertyPath::new([name.as_str()]);
         let is_missing =
             live.get(name).is_none() && patch.iter().filter_map(patched).all(|sent| sent != *name);
-        let is_harmless =
-            !schema.create_only.iter().any(|fixed| fixed.covers(&whole)) && !does_harm_again(schema, name);
         if is_missing
-            && is_harmless
+            && is_harmless_to_repeat(schema, name)
             && let Some(value) = desired.get(name)
         {
             patch
@@ -290,42 +325,63 @@ pub(crate) fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> 
 /// # Errors
 /// Fails if they contain a secret, whose text the model does not have.
 pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Value]) -> Result<()> {
-    let before = state.properties();
-    let items = |model: &Value, name: &str| model[name].as_array().cloned().unwrap_or_default();
-    let is_group = facts(state.type_name()).has_traffic_rules();
-    let same = |one: &Value, other: &Value| match one.get("PolicyName") {
-        Some(name) => other.get("PolicyName") == Some(name),
-        None if is_group => services::is_same_rule(one, other),
-        None => one == other,
-    };
-    for operation in patch {
-        let name = patched(operation).filter(|name| shared_lists(state.type_name()).contains(&name.as_str()));
-        let Some(name) = name else { continue };
-        let mut deployed = items(before, &name);
-        let mut wanted = items(operation, "value");
-        let attempted = state.attempted().filter(|(property, _)| *property == name);
-        deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
+    let type_name = state.type_name();
 
-        if is_group && name == services::EGRESS && deployed.is_empty() && !wanted.is_empty() {
-            // The first outbound rules of a template take the place of the default rules.
-            deployed.extend(services::rules_of_new_group());
+    for operation in patch {
+        let Some(name) = patched(operation) else { continue };
+        if !shared_lists(type_name).contains(&name.as_str()) {
+            continue;
         }
-        let has_secret = live[&name] == MASK;
-        let others = items(live, &name).into_iter();
-        let others: Vec<Value> =
-            others.filter(|item| !deployed.iter().chain(&wanted).any(|known| same(item, known))).collect();
-        if has_secret || others.iter().any(|item| item.to_string().contains(MASK)) {
+
+        let mut wanted = items_of(&operation["value"]).to_vec();
+        let own = own_items(state, &name, &wanted);
+        let mut others = items_of(&live[&name]).to_vec();
+        others.retain(|item| !own.iter().any(|known| is_same_item(type_name, item, known)));
+
+        if live[&name] == MASK || others.iter().any(|item| item.to_string().contains(MASK)) {
             let message =
                 format!("other resources have put a secret into `{name}`, which an update would lose");
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint("refer to secrets by their ARNs in policies, not by their values"));
         }
+
         if !others.is_empty() {
             wanted.extend(others);
             *operation = json!({ "op": "add", "path": pointer(&name), "value": wanted });
         }
     }
     Ok(())
+}
+
+/// Returns the items of a shared list that the resource itself has deployed, has tried to deploy, or wants now.
+fn own_items(state: &ResourceState, list: &str, wanted: &[Value]) -> Vec<Value> {
+    let mut items = items_of(&state.properties()[list]).to_vec();
+    for (property, attempted) in state.attempted() {
+        if property == list {
+            items.extend_from_slice(items_of(attempted));
+        }
+    }
+
+    // The first outbound rules of a template take the place of the default rules.
+    let are_outbound_rules = facts(state.type_name()).has_traffic_rules() && list == services::EGRESS;
+    if are_outbound_rules && items.is_empty() && !wanted.is_empty() {
+        items.extend(services::rules_of_new_group());
+    }
+
+    items.extend_from_slice(wanted);
+    items
+}
+
+fn items_of(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
+    match one.get("PolicyName") {
+        Some(name) => other.get("PolicyName") == Some(name),
+        None if facts(type_name).has_traffic_rules() => services::is_same_rule(one, other),
+        None => one == other,
+    }
 }
 
 /// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
