@@ -4,7 +4,7 @@ use super::validation::place;
 use super::{Operation, Plan, Step};
 use crate::error::{Code, Error};
 use crate::json;
-use crate::name::{Account, PhysicalId, RecordKey};
+use crate::name::{Account, PhysicalId, RecordKey, Region, ResourceType};
 use crate::preview::Preview;
 use crate::provider::single_resource_stack::without_attributes;
 use crate::resource_types::facts;
@@ -23,42 +23,69 @@ pub struct PropertyFindings {
 /// Compares the properties that a deploy would send with the schemas of their types.
 pub fn check_properties(plan: &Plan) -> PropertyFindings {
     let mut findings = PropertyFindings::default();
-    let sends =
-        |step: &&Step| matches!(step.operation, Operation::Create | Operation::Update | Operation::Replace);
-    for step in plan.applies.iter().filter(sends) {
-        // CloudFormation tolerates more in the types that it has not moved to the registry.
-        let is_strict = step.provisioner.validates_strictly();
-        if !step.provisioner.has_schema() {
+
+    for step in &plan.applies {
+        let sends_properties =
+            matches!(step.operation, Operation::Create | Operation::Update | Operation::Replace);
+        if !sends_properties || !step.provisioner.has_schema() {
             continue;
         }
-        let type_name = &step.type_name;
-        let address = &step.address;
-        let before = step.before.as_ref().filter(|state| state.type_name() == type_name);
-        // AWS has accepted what is on record.
-        let accepted = before.map(|state| mistakes(type_name, state.properties())).unwrap_or_default();
-        let found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
-        for mistake in found.into_iter().filter(|mistake| !accepted.contains(mistake)) {
-            let (message, hint, is_certain) = match mistake {
-                Mistake::Missing { path } => {
-                    (format!("{type_name} needs the property `{path}`"), "set it".to_owned(), true)
-                }
-                Mistake::Unknown { path, meant, is_typo } => {
-                    let hint = meant.map_or_else(
-                        || "AWS may have added it since".to_owned(),
-                        |name| format!("did you mean `{name}`?"),
-                    );
-                    (format!("the schema of {type_name} has no property `{path}`"), hint, is_typo)
-                }
-            };
-            if is_strict && is_certain {
+
+        for mistake in new_mistakes(step) {
+            let Finding { message, hint, is_certain } = Finding::new(&step.type_name, mistake);
+
+            // CloudFormation tolerates more in the types that it has not moved to the registry.
+            if is_certain && step.provisioner.validates_strictly() {
                 let error = Error::new(Code::InvalidTemplate, message).hint(hint);
-                findings.errors.push(error.place(&place(&plan.key, address)));
+                findings.errors.push(error.place(&place(&plan.key, &step.address)));
             } else {
-                findings.warnings.push(format!("`{address}`: {message}; {hint}"));
+                findings.warnings.push(format!("`{}`: {message}; {hint}", step.address));
             }
         }
     }
     findings
+}
+
+/// Returns the mistakes in the desired properties, without those that AWS has accepted in an earlier deploy.
+fn new_mistakes(step: &Step) -> Vec<Mistake> {
+    let type_name = &step.type_name;
+    let mut found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
+
+    if let Some(state) = &step.before
+        && state.type_name() == type_name
+    {
+        let accepted = mistakes(type_name, state.properties());
+        found.retain(|mistake| !accepted.contains(mistake));
+    }
+    found
+}
+
+/// A mistake in the words that the user reads.
+struct Finding {
+    message: String,
+    hint: String,
+    /// Whether a newer schema could not explain the mistake.
+    is_certain: bool,
+}
+
+impl Finding {
+    fn new(type_name: &ResourceType, mistake: Mistake) -> Self {
+        match mistake {
+            Mistake::Missing { path } => Self {
+                message: format!("{type_name} needs the property `{path}`"),
+                hint: "set it".to_owned(),
+                is_certain: true,
+            },
+            Mistake::Unknown { path, meant, is_typo } => Self {
+                message: format!("the schema of {type_name} has no property `{path}`"),
+                hint: match meant {
+                    Some(name) => format!("did you mean `{name}`?"),
+                    None => "AWS may have added it since".to_owned(),
+                },
+                is_certain: is_typo,
+            },
+        }
+    }
 }
 
 /// A name from a template that has to be free, because a step creates a resource under it.
@@ -72,44 +99,69 @@ pub struct FixedName<'p> {
 
 /// Returns the names that the creates of a plan need. `record` is the one from which the plan was made.
 pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Vec<FixedName<'p>> {
-    let waiting = record.pending_deletes();
-    let of_step = |step: &'p Step| {
-        let schema = schema::lookup(&step.type_name)?;
-        let facts = facts(&step.type_name);
-        let is_new = step.provisioner.refuses_duplicates()
-            && matches!(step.operation, Operation::Create | Operation::Replace)
-            && step.restores.is_none()
-            && !facts.is_attachment
-            && waiting.iter().all(|left| left.logical_id != step.address);
-        let (property, name) = match &schema.name {
-            Some(naming) => (naming.property.as_str(), json::scalar(&step.desired[&naming.property])?),
-            None => (schema.primary_identifier.last()?.top(), schema::identifier(&schema, &step.desired)?),
-        };
+    let pending_deletes = record.pending_deletes();
+
+    let mut names = Vec::new();
+    for step in plan.applies.iter().filter(|step| needs_free_name(step)) {
+        // The name may belong to an earlier resource of the same logical id.
+        if pending_deletes.iter().any(|pending| pending.logical_id == step.address) {
+            continue;
+        }
+
+        let Some(name) = new_name(step, account, &plan.key.region) else { continue };
+        if !name.is_freed_by(plan) {
+            names.push(name);
+        }
+    }
+    names
+}
+
+/// Whether a step creates a resource, and fails if one of the same name exists.
+fn needs_free_name(step: &Step) -> bool {
+    let creates = matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none();
+    creates && step.provisioner.refuses_duplicates() && !facts(&step.type_name).is_attachment
+}
+
+/// Returns the name that the template gives a resource, if that is new and can be looked up before the deploy.
+fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<FixedName<'p>> {
+    let schema = schema::lookup(&step.type_name)?;
+    let (property, name) = match (&schema.name, &schema.primary_identifier[..]) {
+        (Some(naming), _) => (naming.property.as_str(), json::scalar(&step.desired[&naming.property])?),
+        (None, [only]) if only.top().ends_with("Name") => {
+            (only.top(), schema::identifier(&schema, &step.desired)?)
+        }
         // A setting of an account or of another resource can always be read, and so is never known to be free.
-        let is_name =
-            schema.name.is_some() || property.ends_with("Name") && schema.primary_identifier.len() == 1;
-        let is_kept = |state: &crate::state::ResourceState| {
-            !changed(state.properties(), &step.desired).iter().any(|changed| changed == property)
-        };
-        let is_unscoped = facts.name_scope.iter().all(|scope| step.desired[scope].is_null());
-        let identifier = match facts.identifier_of_name {
-            Some(identifier) => is_unscoped.then(|| identifier(account, &plan.key.region, &name))?,
-            None => schema::identifier(&schema, &step.desired)?,
-        };
-        let is_known = Preview::parse(&identifier).is_known();
-        let is_freed = plan.applies.iter().any(|other| {
-            other.type_name == step.type_name
-                && other.identifier.as_deref() == Some(&identifier)
-                && other.deletes_early()
-        });
-        let is_needed =
-            is_new && is_name && is_known && !is_freed && !step.before.as_ref().is_some_and(is_kept);
-        is_needed.then_some(FixedName { step, name, identifier: identifier.into() })
+        (None, _) => return None,
     };
-    plan.applies.iter().filter_map(of_step).collect()
+
+    if let Some(old) = &step.before {
+        let is_renamed = changed(old.properties(), &step.desired).iter().any(|changed| changed == property);
+        if !is_renamed {
+            return None;
+        }
+    }
+
+    let facts = facts(&step.type_name);
+    let has_parent = facts.name_scope.iter().any(|scope| !step.desired[scope].is_null());
+    let identifier = match facts.identifier_of_name {
+        Some(_) if has_parent => return None,
+        Some(identifier_of_name) => identifier_of_name(account, region, &name),
+        None => schema::identifier(&schema, &step.desired)?,
+    };
+    if !Preview::parse(&identifier).is_known() {
+        return None;
+    }
+
+    Some(FixedName { step, name, identifier: identifier.into() })
 }
 
 impl FixedName<'_> {
+    /// Whether the plan deletes the resource that has the name now, before it creates the replacement of that resource.
+    fn is_freed_by(&self, plan: &Plan) -> bool {
+        let mut of_same_type = plan.applies.iter().filter(|step| step.type_name == self.step.type_name);
+        of_same_type.any(|step| step.identifier.as_ref() == Some(&self.identifier) && step.deletes_early())
+    }
+
     /// Creates the error for a name that is not free.
     pub fn taken(&self, key: &RecordKey) -> Error {
         let Step { type_name, address: logical_id, .. } = self.step;

@@ -31,20 +31,22 @@ pub fn check_types(
 ) -> Result<BTreeMap<ResourceType, TemplateLocation>> {
     let wanted =
         template.resources.iter().filter(|(logical_id, _)| is_wanted(template, conditions, logical_id));
-    let mut fine = BTreeMap::new();
+
+    let mut supported = BTreeMap::new();
     let mut errors = Vec::new();
     for (logical_id, resource) in wanted {
-        if fine.contains_key(&resource.type_name) {
+        if supported.contains_key(&resource.type_name) {
             continue;
         }
         match schema_of(&resource.type_name) {
-            Ok(_) => drop(fine.insert(resource.type_name.clone(), place(key, logical_id))),
+            Ok(_) => drop(supported.insert(resource.type_name.clone(), place(key, logical_id))),
             Err(error) => errors.push(error.place(&place(key, logical_id))),
         }
     }
     Error::all(errors)?;
-    fine.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
-    Ok(fine)
+
+    supported.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
+    Ok(supported)
 }
 
 /// Refuses properties that are too long for Cloud Control.
@@ -77,6 +79,7 @@ pub(super) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<(
         }
     };
     Error::all(mistakes(type_name, desired).into_iter().map(error).collect())?;
+
     if schema::expand(type_name, desired).is_some_and(|parts| !parts.is_empty()) {
         return Ok(());
     }
@@ -108,53 +111,63 @@ pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     Error::all(errors)
 }
 
-/// Refuses properties that cdkd cannot set, because Cloud Control does not support the type, and the code for
-/// its service does not know them. That code gets no secrets. If the resource `remains`, CloudFormation sets its properties.
+/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. `remains` says that an adoption
+/// has left the resource in its CloudFormation stack.
 pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, remains: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
-    let is_made_by_cloudformation =
-        is_made_by_cloudformation(type_name) || remains && services::is_only_way(type_name);
+
+    // Only CloudFormation acts on resource attributes such as `CreationPolicy`.
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
-    if !services::is_only_way(type_name) && !is_made_by_cloudformation && !has_attributes {
+    let needs_service_api = services::is_only_way(type_name);
+    let stays_in_cloudformation = remains && needs_service_api;
+
+    if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
+        for (property, value) in properties {
+            check_for_cloudformation(type_name, property, value, has_attributes)?;
+        }
         return Ok(());
     }
-    let refuse = |property: &str, why: &str, hint: &str| {
-        let message = format!("cdkd cannot set `{property}` of this {type_name}, because {why}");
-        let error = Error::new(Code::UnsupportedResourceType, message).hint(hint);
-        Err(error.detail("type", type_name).detail("property", property))
-    };
-    if is_made_by_cloudformation || has_attributes {
-        // CloudFormation resolves the dynamic references of this account and region, but not in Base64. It would store any other
-        // secret.
-        let is_stored = |name: &str, secret: &Secret| {
-            has_attributes && ["Metadata", "UserData"].contains(&name)
-                || *secret != Secret::own(&secret.token)
-        };
-        let stores = |(name, value): &(&String, &Node)| {
-            value.secrets().into_iter().any(|secret| is_stored(name.as_str(), secret))
-        };
-        return match properties.iter().find(stores) {
-            Some((property, _)) => refuse(
-                property,
-                "CloudFormation would store the secret in it",
-                "keep the secret in Secrets Manager in this account and region, and use a dynamic reference to it",
-            ),
-            None => Ok(()),
-        };
+    if !needs_service_api {
+        return Ok(());
     }
+
     if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
         let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
-        return refuse(&property, "it does not know this property", hint);
+        return Err(cannot_set(type_name, &property, "it does not know this property").hint(hint));
     }
-    match properties.iter().find(|(_, value)| !value.secrets().is_empty()) {
-        Some((property, _)) => refuse(
-            property,
-            "it contains a secret, which the service would show to everybody who may read the resource",
-            "name the secret instead of its value, as environment variables of the type `SECRETS_MANAGER` do",
-        ),
-        None => Ok(()),
+    if let Some((property, _)) = properties.iter().find(|(_, value)| !value.secrets().is_empty()) {
+        let why = "it contains a secret, which the service would show to everybody who may read the resource";
+        let hint =
+            "name the secret instead of its value, as environment variables of the type `SECRETS_MANAGER` do";
+        return Err(cannot_set(type_name, property, why).hint(hint));
     }
+    Ok(())
+}
+
+/// Refuses a secret that would stand in a template as plain text. CloudFormation resolves only the dynamic references of its own
+/// account and region, and none in metadata or Base64.
+fn check_for_cloudformation(
+    type_name: &ResourceType,
+    property: &str,
+    value: &Node,
+    has_attributes: bool,
+) -> Result<()> {
+    let is_never_resolved = has_attributes && ["Metadata", "UserData"].contains(&property);
+
+    for secret in value.secrets() {
+        if is_never_resolved || *secret != Secret::own(&secret.token) {
+            let why = "CloudFormation would store the secret in it";
+            let hint = "keep the secret in Secrets Manager in this account and region, and use a dynamic reference to it";
+            return Err(cannot_set(type_name, property, why).hint(hint));
+        }
+    }
+    Ok(())
+}
+
+fn cannot_set(type_name: &ResourceType, property: &str, why: &str) -> Error {
+    let message = format!("cdkd cannot set `{property}` of this {type_name}, because {why}");
+    Error::new(Code::UnsupportedResourceType, message).detail("type", type_name).detail("property", property)
 }
 
 pub(super) fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {
@@ -173,11 +186,14 @@ pub(super) fn check_missing_stack(
 ) -> Result<()> {
     let type_name = state.type_name();
     let stack = state.stack();
+
     // Instances would send their signals to a stack that does not exist.
-    let is_known = known_name(type_name, desired).is_none_or(|known| stack == Some(known));
-    if !is_needed(type_name, desired) || stack.is_some() && is_known {
+    let has_expected_name = known_name(type_name, desired).is_none_or(|expected| stack == Some(expected));
+    let has_suitable_stack = stack.is_some() && has_expected_name;
+    if has_suitable_stack || !is_needed(type_name, desired) {
         return Ok(());
     }
+
     if !is_made_by_cloudformation(type_name) {
         // CloudFormation imports a resource without a stack.
         if operation != Operation::Update || stack.is_none() {
@@ -189,6 +205,7 @@ pub(super) fn check_missing_stack(
         let hint = "give the resource another logical id, and another name if it has one";
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
     }
+
     let (verb, hint) = match operation {
         Operation::Update => ("change", "change it with the tool that has made it"),
         Operation::Delete if deletes::identifiers(type_name, state.id(), state.properties()).is_none() => {
