@@ -1,4 +1,7 @@
 //! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (requirement P35).
+//!
+//! A companion is a custom resource that works on another resource, its target. The one for `autoDeleteObjects` empties its bucket
+//! when it is deleted, which must not happen if the bucket stays.
 
 use super::{Operation, Plan, Step};
 use crate::resource_types::{OnDelete, companion};
@@ -19,22 +22,37 @@ pub(crate) fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
 
 /// Takes companions off the record without a call, if their handlers would remove the data of a resource that stays.
 pub(super) fn spare_what_stays(deletes: &mut [Step]) {
-    let is_spared = |state: &ResourceState| {
-        let of_target = |step: &&Step| step.before.as_ref().is_some_and(|target| works_on(state, target));
-        let is_deleted = || deletes.iter().filter(of_target).any(|step| step.operation == Operation::Delete);
-        let leaves_stack = || deletes.iter().any(|step| of_target(&step));
-        match on_delete(state) {
-            OnDelete::KeepsData => false,
-            OnDelete::EmptiesForDelete => !is_deleted(),
-            OnDelete::DeletesData => leaves_stack() && !is_deleted(),
+    let spared: Vec<bool> = deletes.iter().map(|step| would_empty_surviving_target(step, deletes)).collect();
+    skip_handlers(deletes, &spared);
+}
+
+fn would_empty_surviving_target(step: &Step, deletes: &[Step]) -> bool {
+    let Some(state) = &step.before else { return false };
+    let effect = on_delete(state);
+    if step.operation != Operation::Delete || effect == OnDelete::KeepsData {
+        return false;
+    }
+
+    let mut target_leaves_stack = false;
+    for other in deletes {
+        if other.before.as_ref().is_some_and(|target| works_on(state, target)) {
+            if other.operation == Operation::Delete {
+                return false;
+            }
+            target_leaves_stack = true;
         }
-    };
-    let spared: Vec<bool> = deletes
-        .iter()
-        .map(|step| step.operation == Operation::Delete && step.before.as_ref().is_some_and(is_spared))
-        .collect();
-    for (step, _) in deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
-        step.operation = Operation::Note;
+    }
+
+    // If only the companion is removed from the app, it may still delete data, unless it does so only to prepare a delete.
+    target_leaves_stack || effect == OnDelete::EmptiesForDelete
+}
+
+/// Lets the deletes that are `spared` change only the record.
+fn skip_handlers(deletes: &mut [Step], spared: &[bool]) {
+    for (step, is_spared) in deletes.iter_mut().zip(spared) {
+        if *is_spared {
+            step.operation = Operation::Note;
+        }
     }
 }
 
@@ -47,22 +65,23 @@ pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
 
 /// Takes companions off the record without a call, if their handlers would delete a resource that the stack keeps or imports.
 pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
-    let is_kept = |target: ResourceState| {
-        let is_of_target = |step: &Step| {
-            step.type_name == target.type_name() && step.identifier.as_ref() == Some(target.id())
-        };
-        let is_own = plan.applies.iter().any(is_of_target)
-            || record.resource_states().any(|(_, state)| state.has_same_id(&target));
-        is_own && !plan.steps().any(|step| is_of_target(step) && step.removes())
-    };
-    let spared: Vec<bool> = plan
-        .deletes
-        .iter()
-        .map(|step| step.before.as_ref().and_then(deleted_target).is_some_and(is_kept))
-        .collect();
-    for (step, _) in plan.deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
-        step.operation = Operation::Note;
+    let spared: Vec<bool> =
+        plan.deletes.iter().map(|step| would_delete_kept_target(step, plan, record)).collect();
+    skip_handlers(&mut plan.deletes, &spared);
+}
+
+fn would_delete_kept_target(delete: &Step, plan: &Plan, record: &Record) -> bool {
+    let Some(target) = delete.before.as_ref().and_then(deleted_target) else { return false };
+    let is_of_target =
+        |step: &Step| step.type_name == target.type_name() && step.identifier.as_ref() == Some(target.id());
+
+    let is_removed = plan.steps().any(|step| is_of_target(step) && step.removes());
+    if is_removed {
+        return false;
     }
+
+    let is_on_record = record.resource_states().any(|(_, state)| state.has_same_id(&target));
+    is_on_record || plan.applies.iter().any(is_of_target)
 }
 
 #[cfg(test)]

@@ -54,10 +54,9 @@ impl SparedLeftovers {
 
     /// Spares only the deletes that are [`stuck`].
     pub fn only_stuck(deletes: &[Step]) -> Self {
-        let stuck = stuck(deletes);
-        let steps =
-            deletes.iter().filter(|step| step.operation == Operation::Delete && stuck.contains(&step.id));
-        Self { postponed: steps.map(key_of).collect(), ..Self::default() }
+        let mut spared = Self::default();
+        spared.postpone(deletes, &stuck(deletes));
+        spared
     }
 
     /// Spares the leftovers that are older than what a rollback undoes, and the deletes that wait for them.
@@ -75,28 +74,32 @@ impl SparedLeftovers {
     pub fn add_those_without_consent(&mut self, plan: &Plan, allowed: &[ResourceAddress]) {
         let deletes = &plan.deletes;
 
-        // What is decided about a resource also holds for the companion that empties it.
-        let empties_one_of = |state: &ResourceState, is_target: &dyn Fn(&Step) -> bool| {
-            let mut targets =
-                deletes.iter().filter(|step| is_target(step)).filter_map(|step| step.before.as_ref());
-            targets.any(|target| works_on(state, target))
-        };
+        // A companion that empties a bucket shares the consent for that bucket.
         let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_remnant(step);
-
-        let spared = with_waiting(deletes, |step, state| {
-            let lacks_consent = || !is_allowed(step) && !empties_one_of(state, &is_allowed);
-            step.operation == Operation::Delete && needs_consent(state) && lacks_consent()
+        let without_consent = with_waiting(deletes, |step, state| {
+            if step.operation != Operation::Delete || !needs_consent(state) {
+                return false;
+            }
+            !is_allowed(step) && !deletes_of_target(state, deletes).any(is_allowed)
         });
-        if spared.is_empty() {
+        if without_consent.is_empty() {
             return;
         }
 
-        let is_spared = |step: &Step| spared.contains(&step.id);
-        let spared =
-            with_waiting(deletes, |step, state| is_spared(step) || empties_one_of(state, &is_spared));
-        let steps =
-            deletes.iter().filter(|step| step.operation == Operation::Delete && spared.contains(&step.id));
-        self.postponed.extend(steps.map(key_of));
+        // It also waits as long as the delete of the bucket does.
+        let lacks_consent = |step: &Step| without_consent.contains(&step.id);
+        let spared = with_waiting(deletes, |step, state| {
+            lacks_consent(step) || deletes_of_target(state, deletes).any(lacks_consent)
+        });
+        self.postpone(deletes, &spared);
+    }
+
+    fn postpone(&mut self, deletes: &[Step], ids: &BTreeSet<ResourceAddress>) {
+        for step in deletes {
+            if step.operation == Operation::Delete && ids.contains(&step.id) {
+                self.postponed.insert(key_of(step));
+            }
+        }
     }
 
     /// Also spares the resources with one of the `fingerprints`, and those that wait for them.
@@ -108,11 +111,7 @@ impl SparedLeftovers {
 
         let spared =
             with_waiting(&plan.deletes, |step, state| step.operation == Operation::Delete && is_held(state));
-        let steps = plan
-            .deletes
-            .iter()
-            .filter(|step| step.operation == Operation::Delete && spared.contains(&step.id));
-        self.postponed.extend(steps.map(key_of));
+        self.postpone(&plan.deletes, &spared);
 
         let replaced =
             plan.applies.iter().filter(|step| step.may_replace || step.operation == Operation::Replace);
@@ -221,6 +220,11 @@ impl Plan {
         }
         warnings
     }
+}
+
+/// Returns the deletes of the resource on which a companion works. There are none for any other resource.
+fn deletes_of_target<'s>(companion: &ResourceState, deletes: &'s [Step]) -> impl Iterator<Item = &'s Step> {
+    deletes.iter().filter(move |step| step.before.as_ref().is_some_and(|target| works_on(companion, target)))
 }
 
 fn may_get_other_resource(step: &Step) -> bool {

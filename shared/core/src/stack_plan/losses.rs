@@ -14,14 +14,16 @@ pub(crate) fn loses_data(step: &Step) -> bool {
     destroys_data(step) || abandons_data(step)
 }
 
-/// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
+/// Whether a step may retain a stateful resource, while the app gets an empty one in its place.
 pub(crate) fn abandons_data(step: &Step) -> bool {
-    let is_store = step
-        .before
-        .as_ref()
-        .is_some_and(|state| holds_data_of_app(state.type_name()) || step.has_data_volume);
+    if step.has_empty_successor || step.leaves_behind.is_some() {
+        return true;
+    }
+    let Some(state) = &step.before else { return false };
+
+    let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
-    step.has_empty_successor || step.leaves_behind.is_some() || is_store && is_replaced && step.retains()
+    is_stateful && is_replaced && step.retains()
 }
 
 /// Whether a resource on record is an instance with a further disk that is deleted with it.
@@ -33,7 +35,7 @@ pub(super) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
     resource_types::has_data_volume(state.type_name(), state.properties(), stack)
 }
 
-/// Whether a step is that of a resource without data, which gives up a store of another stack for an empty one.
+/// Whether a step is that of a resource without data, which gives up a stateful resource of another stack for an empty one.
 pub(crate) fn gives_up_store(step: &Step) -> bool {
     step.has_empty_successor && !holds_data(&step.type_name)
 }
@@ -45,42 +47,54 @@ pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
     (is_retyped && loses_data(step) && !step.has_empty_successor).then_some(old)
 }
 
-/// Whether a step may delete a resource that holds data, or the data in it. A last snapshot counts as a loss, because nothing
-/// uses it.
+/// Whether a step may delete a stateful resource, or the data in it. That is a loss even with a final snapshot, because the app
+/// does not use the snapshot.
 pub(crate) fn destroys_data(step: &Step) -> bool {
-    if let Some((companion, state)) = companion(&step.type_name).zip(step.before.as_ref()) {
-        let effect = on_delete(state);
-        // A companion that gets another target gives up the old one, also if that was only attempted.
-        let is_redirected = step.operation == Operation::Update
-            && effect == OnDelete::DeletesData
-            && !companion.has_same_target(&state.last_sent().preview(), &step.desired);
-        return is_redirected || step.operation == Operation::Delete && effect != OnDelete::KeepsData;
+    let Some(state) = &step.before else { return false };
+
+    if let Some(companion) = companion(&step.type_name) {
+        return match (step.operation, on_delete(state)) {
+            (Operation::Delete, effect) => effect != OnDelete::KeepsData,
+            // A companion that gets another target gives up the old one, also if that was only attempted.
+            (Operation::Update, OnDelete::DeletesData) => {
+                !companion.has_same_target(&state.last_sent().preview(), &step.desired)
+            }
+            _ => false,
+        };
     }
     if overwrites_secret(step).is_some() {
         return true;
     }
 
-    let is_store = |state: &ResourceState| holds_data(state.type_name()) || step.has_data_volume;
-    let is_remnant = |state: &ResourceState| step.id != step.address && Remnant::of(state).is_some();
-    let has_data = step.before.as_ref().is_some_and(|state| is_store(state) && !is_remnant(state));
-    has_data && step.removes() && !step.retains()
+    // The app has never written to a resource that a failed create has left.
+    let is_pending_delete = step.id != step.address;
+    if is_pending_delete && Remnant::of(state).is_some() {
+        return false;
+    }
+
+    let is_stateful = holds_data(state.type_name()) || step.has_data_volume;
+    is_stateful && step.removes() && !step.retains()
 }
 
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
 pub(crate) fn breaks_protection(step: &Step) -> bool {
-    // Any update of a custom resource may turn out to be a replacement.
-    let is_foreseeable = !schema::is_custom(&step.type_name) || step.operation == Operation::Delete;
-    let is_protected = step.before.as_ref().is_some_and(ResourceState::is_protected);
-    // An update without changes only looks for a doubtful resource, and makes a new one only if that is gone.
-    let only_looks = step.operation == Operation::Update
-        && step.why.is_empty()
-        && step.before.as_ref().is_some_and(ResourceState::is_doubtful);
-    is_protected
-        && is_foreseeable
-        && !only_looks
-        && step.id == step.address
-        && step.removes()
-        && !step.retains()
+    let Some(state) = &step.before else { return false };
+    let is_pending_delete = step.id != step.address;
+    if is_pending_delete || !state.is_protected() {
+        return false;
+    }
+
+    // Any update of a custom resource may turn out to be a replacement, so only its delete counts.
+    if schema::is_custom(&step.type_name) && step.operation != Operation::Delete {
+        return false;
+    }
+
+    // An update without changes only looks for a doubtful resource, and recreates it only if it is gone.
+    if step.operation == Operation::Update && step.why.is_empty() && state.is_doubtful() {
+        return false;
+    }
+
+    step.removes() && !step.retains()
 }
 
 /// Whether a step is an update of which only AWS can tell whether it needs a new resource.

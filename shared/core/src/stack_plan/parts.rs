@@ -18,10 +18,24 @@ fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
 
 /// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
 pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
-    let leaving = steps.filter(|step| step.removes()).filter_map(|step| Some((step, step.before.as_ref()?)));
-    let (retained, deleted): (Vec<_>, Vec<_>) = leaving.partition(|(step, _)| step.retains());
-    let whole_of = |state| deleted.iter().find(|(_, whole)| is_part_of(state, whole)).map(|(step, _)| *step);
-    retained.into_iter().filter_map(|(part, state)| Some((part, whole_of(state)?))).collect()
+    let mut retained = Vec::new();
+    let mut deleted = Vec::new();
+    for step in steps.filter(|step| step.removes()) {
+        let Some(state) = &step.before else { continue };
+        if step.retains() {
+            retained.push((step, state));
+        } else {
+            deleted.push((step, state));
+        }
+    }
+
+    let mut pairs = Vec::new();
+    for (step_of_part, part) in retained {
+        if let Some((step_of_whole, _)) = deleted.iter().find(|(_, whole)| is_part_of(part, whole)) {
+            pairs.push((step_of_part, *step_of_whole));
+        }
+    }
+    pairs
 }
 
 pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
