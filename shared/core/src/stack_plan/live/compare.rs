@@ -70,58 +70,89 @@ fn masked(node: &Node) -> Value {
 ///
 /// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
 pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, found: &Value) -> Differences {
-    let facts = facts(&schema.type_name);
     let deployed = &substituted(deployed);
     let comparable = comparable(schema, deployed);
+    let with_template = Comparison { schema, deployed, is_exact: false };
+
     let mut differences = Differences::default();
-    let comparison = Comparison { schema, deployed, is_exact: false };
-    for (place, difference) in comparison.all(&comparable, found) {
-        let is_added = difference.before.is_none();
-        if is_added && facts.filled_by_aws.contains(&place.top()) {
-            continue;
-        }
-        // A change inside an item of the template is drift, and so is an added item if cdkd knows all resources that add some.
-        let is_extended = facts.extended_by_aws.contains(&place.top())
-            || shared_lists(&schema.type_name).contains(&place.top())
-                && !is_list_of_resources(&schema.type_name, place.top());
-        let is_item_of_others = is_added && place.path.len() == 2 && is_extended;
-        let list = if is_item_of_others || facts.changed_by_aws.contains(&place.top()) {
-            &mut differences.others
-        } else {
-            &mut differences.deployed
-        };
-        list.push(difference);
+    for (place, difference) in with_template.all(&comparable, found) {
+        differences.add_difference_from_template(schema, &place, difference);
     }
     let Some(earlier) = earlier else { return differences };
-    let known: Vec<String> = differences
-        .deployed
-        .iter()
-        .chain(&differences.others)
-        .map(|difference| difference.property.clone())
-        .collect();
-    let since = Comparison { schema, deployed, is_exact: true };
-    let changed_earlier = comparison.all(&comparable, earlier);
-    for (place, difference) in since.all(earlier, &observed(schema, deployed, found)) {
-        let meets = |known: &String| known.starts_with(&place.name) || place.name.starts_with(known.as_str());
-        // Somebody may have undone a change that AWS already had at the earlier check.
-        let is_undone = changed_earlier.iter().any(|(_, earlier)| {
-            earlier.property == difference.property
-                && earlier.now == difference.before
-                && (difference.now.is_some() || earlier.before.is_none())
-        });
-        if is_undone || known.iter().any(meets) {
+
+    // The earlier check also shows changes of values that the template does not set.
+    let with_earlier_check = Comparison { schema, deployed, is_exact: true };
+    let earlier_drift = with_template.all(&comparable, earlier);
+    let mut changes = with_earlier_check.all(earlier, &observed(schema, deployed, found));
+    changes.retain(|(place, _)| !differences.overlap(place));
+
+    let facts = facts(&schema.type_name);
+    for (place, change) in changes {
+        if earlier_drift.iter().any(|(_, drift)| change.undoes(drift)) {
             continue;
         }
-        // What the template sets in the latter was compared before.
+
+        // Where AWS fills in values, those of the template were compared above.
         let is_by_aws =
             facts.changed_by_aws.contains(&place.top()) || facts.filled_by_aws.contains(&place.top());
         if !is_by_aws && is_set(&comparable, &place.path) {
-            differences.deployed.push(difference);
+            differences.deployed.push(change);
         } else {
-            differences.others.push(difference);
+            differences.others.push(change);
         }
     }
     differences
+}
+
+impl Difference {
+    /// Whether this change takes back a drift that an earlier check has found.
+    fn undoes(&self, drift: &Self) -> bool {
+        let starts_from_drift = self.property == drift.property && self.before == drift.now;
+        let removes_deployed_value = self.now.is_none() && drift.before.is_some();
+        starts_from_drift && !removes_deployed_value
+    }
+}
+
+impl Differences {
+    /// Counts a difference as drift, unless AWS or another resource may have caused it.
+    fn add_difference_from_template(
+        &mut self,
+        schema: &TypeSchema,
+        place: &PropertyLocation,
+        difference: Difference,
+    ) {
+        let facts = facts(&schema.type_name);
+        let property = place.top();
+
+        let is_added = difference.before.is_none();
+        if is_added && facts.filled_by_aws.contains(&property) {
+            return;
+        }
+
+        // Others add whole items to a list. A change inside an item of the template is drift.
+        let is_added_item = is_added && place.path.len() == 2;
+        let is_item_of_others = is_added_item && may_get_unknown_items(schema, property);
+        if is_item_of_others || facts.changed_by_aws.contains(&property) {
+            self.others.push(difference);
+        } else {
+            self.deployed.push(difference);
+        }
+    }
+
+    /// Whether one of the differences is at a place, inside it or around it.
+    fn overlap(&self, place: &PropertyLocation) -> bool {
+        let mut reported = self.deployed.iter().chain(&self.others).map(|difference| &difference.property);
+        reported.any(|name| name.starts_with(&place.name) || place.name.starts_with(name.as_str()))
+    }
+}
+
+/// Whether AWS adds items to a list, or other resources do that cdkd cannot match with their items.
+fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
+    let type_name = &schema.type_name;
+    if facts(type_name).extended_by_aws.contains(&list) {
+        return true;
+    }
+    shared_lists(type_name).contains(&list) && !is_list_of_resources(type_name, list)
 }
 
 /// Returns what AWS has, as far as it can be kept and compared later.
@@ -253,15 +284,18 @@ impl Comparison<'_> {
         if is_hidden(before) || is_hidden(now) {
             return;
         }
+
         let name = place.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
         let is_free = is_user_defined(self.schema, &place.path);
         if is_same_scalar(name, before, now, is_free) {
             return;
         }
+
         let mut place = place.clone();
         let is_text =
             (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).adds_to_documents;
         place.in_document |= is_text || !place.path.is_empty() && is_policy(before);
+
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
             (Value::Object(before), Value::Object(now)) => self.objects(&place, before, now, found),
             (Value::Array(before), Value::Array(now)) => self.lists(&place, before, now, found),
@@ -287,17 +321,14 @@ impl Comparison<'_> {
         if !place.path.is_empty() && is_other_choice(before, now) {
             return self.report(place, Some(&before.clone().into()), Some(&now.clone().into()), found);
         }
+
+        // Only in a complete object does a missing or a further member count as a change.
         let is_complete = self.is_exact
             || place.in_document
             || self.schema.shapes.has_free_names(&place.path) == Some(true);
-        let ignores_case = facts(&self.schema.type_name).changes_case_of_names;
-        let member = |members, name: &str| {
-            let in_other_case =
-                || Map::iter(members).find(|(other, _)| ignores_case && other.eq_ignore_ascii_case(name));
-            Map::get(members, name).or_else(|| Some(in_other_case()?.1))
-        };
+
         for (name, value) in before {
-            match member(now, name) {
+            match self.member(now, name) {
                 Some(now) => self.compare(&place.member(name), value, now, found),
                 None if is_complete || self.is_gone(place, name, value) => {
                     self.add(&place.member(name), Some(value), None, found);
@@ -305,9 +336,22 @@ impl Comparison<'_> {
                 None => {}
             }
         }
-        for (name, value) in now.iter().filter(|(name, _)| is_complete && member(before, name).is_none()) {
+
+        for (name, value) in now.iter().filter(|(name, _)| is_complete && self.member(before, name).is_none())
+        {
             self.add(&place.member(name), None, Some(value), found);
         }
+    }
+
+    /// Looks up a member of an object. Some services return its name in another case.
+    fn member<'m>(&self, members: &'m Map<String, Value>, name: &str) -> Option<&'m Value> {
+        let exact = members.get(name);
+        if exact.is_some() || !facts(&self.schema.type_name).changes_case_of_names {
+            return exact;
+        }
+
+        let (_, value) = members.iter().find(|(other, _)| other.eq_ignore_ascii_case(name))?;
+        Some(value)
     }
 
     /// Whether a property has lost its value, instead of being one that AWS does not return.
@@ -323,6 +367,8 @@ impl Comparison<'_> {
             self.compare(&place.item(None), before, now, &mut differences);
             differences.is_empty()
         };
+
+        // Equal items cancel each other out.
         let mut left: Vec<&Value> = now.iter().filter(|item| !is_mark(item)).collect();
         let mut gone = Vec::new();
         for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_mark(item)) {
@@ -333,18 +379,24 @@ impl Comparison<'_> {
                 None => gone.push(item),
             }
         }
+
+        // An item was edited if a live one has its key, or if just one is left on each side.
         let is_only_one = gone.len() == 1 && left.len() == 1;
         for item in gone {
             let key = key_of(item);
-            let twin = left
-                .iter()
-                .position(|now| is_only_one && key.is_none() || key.is_some() && key_of(now) == key);
+            let twin = match key {
+                Some(_) => left.iter().position(|now| key_of(now) == key),
+                None if is_only_one => Some(0),
+                None => None,
+            };
             let place = place.item(key.as_deref());
             match twin {
                 Some(position) => self.compare(&place, item, left.remove(position), found),
                 None => self.add(&place, Some(item), None, found),
             }
         }
+
+        // The other live items were added.
         for item in left {
             self.add(&place.item(key_of(item).as_deref()), None, Some(item), found);
         }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::compare::{changed_properties, compare};
 use crate::resource_types::facts;
 use crate::schema::{TypeSchema, does_harm_again};
+use crate::stack_plan::update_route::replacing_paths;
 use crate::value::MASK;
 
 /// Returns the properties for which AWS does not show the `wanted` values. Drift detection overlooks what AWS leaves out, because
@@ -14,20 +15,33 @@ use crate::value::MASK;
 pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value) -> BTreeSet<String> {
     let differences = compare(schema, wanted, None, found);
     let mut names: BTreeSet<String> = changed_properties(&differences.deployed).map(str::to_owned).collect();
+
     for (name, value) in wanted.as_object().into_iter().flatten() {
-        let is_fixed =
-            schema.create_only.iter().chain(&schema.conditional_create_only).any(|path| path.top() == name);
-        let is_empty = [json!(false), json!(""), json!([]), json!({})].contains(value);
-        let has_secret = crate::json::strings(value).any(|text| text == MASK);
-        let is_readable =
-            schema.write_only.iter().all(|path| path.top() != name || path.first(wanted).is_none());
-        let is_unseen = is_readable && (has_secret || found.get(name).is_none() && !is_empty);
+        let may_replace = replacing_paths(schema).any(|path| path.top() == name);
+        if may_replace || does_harm_again(schema, name) {
+            continue;
+        }
+
         let is_never_compared = facts(&schema.type_name).not_sent_again.contains(&name.as_str());
-        if (is_unseen || is_never_compared) && !is_fixed && !does_harm_again(schema, name) {
+        let is_write_only =
+            schema.write_only.iter().any(|path| path.top() == name && path.first(wanted).is_some());
+        let is_unseen = !is_write_only && escapes_comparison(value, found.get(name));
+        if is_never_compared || is_unseen {
             names.insert(name.clone());
         }
     }
     names
+}
+
+/// Whether drift detection says nothing about a value, because it contains a secret or AWS has not returned it.
+fn escapes_comparison(wanted: &Value, found: Option<&Value>) -> bool {
+    if crate::json::strings(wanted).any(|text| text == MASK) {
+        return true;
+    }
+
+    // AWS often leaves out a value that is empty or switched off.
+    let is_empty = [json!(false), json!(""), json!([]), json!({})].contains(wanted);
+    found.is_none() && !is_empty
 }
 
 /// Whether a value that somebody else has set may go on record. A text may be a secret, and a list may have items that have to stay.

@@ -33,17 +33,43 @@ pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: 
     if is_free || given == found {
         return given == found;
     }
-    // Domain names end with a dot, and some paths with a slash.
-    let ended = |text: &str| text.trim_end_matches(['.', '/']).to_lowercase();
-    let is_version = name.ends_with("Version");
-    ended(given) == ended(found)
-        || names_same(given, found)
-        || names_same(found, given)
-        || is_version && (given == "LATEST" || begins_version(given, found) || begins_version(found, given))
-        || !is_version && is_same_number(given, found, name == "Expires")
-        || minutes(given).is_some_and(|minutes_given| minutes(found) == Some(minutes_given))
-        || name == "Tier" && given == "Intelligent-Tiering"
-        || name == "Name" && found.strip_prefix("custom:") == Some(given)
+
+    if normalized(given) == normalized(found) {
+        return true;
+    }
+
+    // AWS may return an ARN for a name, or a name for an ARN.
+    if names_same(given, found) || names_same(found, given) {
+        return true;
+    }
+
+    // `rate(60 minutes)` is the same schedule as `rate(1 hour)`.
+    if let Some(rate) = minutes(given)
+        && minutes(found) == Some(rate)
+    {
+        return true;
+    }
+
+    // Versions are no numbers: `1.10` is not `1.1`.
+    if name.ends_with("Version") {
+        return given == "LATEST" || begins_version(given, found) || begins_version(found, given);
+    }
+    if is_same_number(given, found, name == "Expires") {
+        return true;
+    }
+
+    match name {
+        // Parameter Store returns the tier that it has chosen.
+        "Tier" => given == "Intelligent-Tiering",
+        // Cognito adds a prefix to the custom attributes of a user pool.
+        "Name" => found.strip_prefix("custom:") == Some(given),
+        _ => false,
+    }
+}
+
+/// AWS may change the case of a text, end a domain name with a dot, and end a path with a slash.
+fn normalized(text: &str) -> String {
+    text.trim_end_matches(['.', '/']).to_lowercase()
 }
 
 /// Whether a version has those first parts. People may choose `8.0` and get `8.0.35`.
@@ -72,16 +98,23 @@ fn minutes(text: &str) -> Option<u64> {
 
 /// Whether an ARN belongs to what the other text names.
 fn names_same(name: &str, arn: &str) -> bool {
-    // The policy of an API may leave out which API it is.
-    let is_api = name.strip_prefix("execute-api:").is_some_and(|path| arn.ends_with(path));
-    if !arn.starts_with("arn:") || name.is_empty() || name.contains('*') && !is_api {
+    if !arn.starts_with("arn:") || name.is_empty() {
         return false;
     }
+
+    // The policy of an API may leave out which API it is.
+    if name.strip_prefix("execute-api:").is_some_and(|path| arn.ends_with(path)) {
+        return true;
+    }
+    if name.contains('*') {
+        return false;
+    }
+
     // Only KMS knows to which key an alias belongs.
     let is_key = name.starts_with("alias/") && arn.contains(":kms:");
     let is_account = Arn::parse(arn).is_some_and(|arn| arn.account == name) && arn.ends_with(":root");
     let ends = arn.strip_suffix(name).is_some_and(|before| before.ends_with([':', '/']));
-    is_key || is_account || is_api || ends
+    is_key || is_account || ends
 }
 
 #[cfg(test)]
