@@ -104,22 +104,15 @@ impl Published {
 
 /// Creates the view of a plan.
 pub fn view(plan: &Plan, around: &Around) -> StackView {
-    // That a record changes goes without saying for a resource that moves.
-    let is_implied = |step: &Step| {
-        let keeps_policies = around.policies.get(&step.address).is_none_or(Vec::is_empty);
-        step.lets_go()
-            || step.operation == Operation::Note && plan.moved_resources.contains(&step.id) && keeps_policies
-    };
-    let steps = plan.steps().filter(|step| around.moves.is_empty() || !is_implied(step));
-    // So does the cancelled delete of a resource that returns.
-    let returns = |left: &Step| {
-        plan.applies.iter().any(|step| step.restores.is_some() && step.restores == left.identifier)
-    };
-    let steps = steps.filter(|step| step.operation != Operation::Note || !returns(step));
+    let steps = plan
+        .steps()
+        .filter(|step| !is_implied_by_move(step, plan, around) && !is_cancelled_delete(step, plan));
+
     let outputs: Vec<OutputView> =
         around.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
     let exports = around.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
     let exports: Vec<ExportView> = exports.map(|exported| export(exported, around)).collect();
+
     // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
     let rights = rights::widened(plan, &around.denying, &around.at_worst);
     let changes = plan.steps().any(|step| step.operation != Operation::Check)
@@ -128,6 +121,7 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         || !around.moves.is_empty()
         || !outputs.is_empty()
         || !exports.is_empty();
+
     let mut view = StackView {
         stack: plan.key.stack.as_str().to_owned(),
         region: plan.key.region.as_str().to_owned(),
@@ -154,9 +148,31 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         needs_saved_plan: around.needs_saved_plan,
         plaintexts: Plaintexts::default(),
     };
+
     secrets::mask_view(&mut view, plan);
     names::add(&mut view, around);
     view
+}
+
+/// Whether a step only records a move that the view shows anyway.
+fn is_implied_by_move(step: &Step, plan: &Plan, around: &Around) -> bool {
+    if around.moves.is_empty() {
+        return false;
+    }
+    if step.lets_go() {
+        return true;
+    }
+
+    let keeps_policies = around.policies.get(&step.address).is_none_or(Vec::is_empty);
+    step.operation == Operation::Note && plan.moved_resources.contains(&step.id) && keeps_policies
+}
+
+/// Whether a step only drops the pending delete of a resource that another step takes into use again.
+fn is_cancelled_delete(step: &Step, plan: &Plan) -> bool {
+    if step.operation != Operation::Note || step.identifier.is_none() {
+        return false;
+    }
+    plan.applies.iter().any(|other| other.restores == step.identifier)
 }
 
 fn export(exported: &Exported, around: &Around) -> ExportView {
@@ -189,12 +205,14 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         }
         _ => (Vec::new(), Vec::new()),
     };
+
     let is_replaced = step.operation == Operation::Replace;
     let may_replace = step.may_replace && !step.refuses_replacement;
     // By default a replacement deletes the old resource, so the policy is shown.
     let policy = if is_replaced || may_replace { step.policy } else { None };
     let policies = if step.phase == Phase::Apply { around.policies.get(&step.address) } else { None };
     let nested = step.address.stack();
+
     ResourceView {
         id: step.address.to_string(),
         nested: nested.to_string(),

@@ -11,7 +11,7 @@ use crate::provider::custom_attributes::{edit_texts, replace_credential};
 use crate::resource_types::CFN_JSON;
 use crate::secrets::attribute_store::named_in;
 use crate::secrets::chance::is_credential;
-use crate::state::Record;
+use crate::state::{Record, ResourceState};
 use crate::{json, schema};
 
 #[derive(Default)]
@@ -31,22 +31,31 @@ impl HandlerValues {
             }
             let path = paths.get(id).map_or(id.as_str(), String::as_str);
 
-            let is_shown = |part: &str| {
-                record.resource_states().any(|(_, other)| other.id().contains(part))
-                    || json::strings(state.properties()).any(|given| given.contains(part))
-            };
             edit_texts("", &mut Value::from(state.attributes()), &mut |name, text| {
-                if json::strings(state.properties()).all(|given| !given.contains(text.as_str())) {
-                    self.references.entry(text.clone()).or_insert_with(|| format!("{path}.{name}"));
-                    for part in generated_parts(text).filter(|part| !is_shown(part)) {
-                        let which = if part == text { "" } else { "a part of " };
-                        self.exposed.insert(part.to_owned(), format!("${{{which}{path}.{name}}}"));
-                    }
-                }
+                self.add_value(record, state, &format!("{path}.{name}"), text);
             });
             for (name, plain) in state.exposed_credentials() {
                 self.exposed.insert(plain, format!("${{{path}.{name}}}"));
             }
+        }
+    }
+
+    /// Adds one value of the response for the custom resource `state`.
+    fn add_value(&mut self, record: &Record, state: &ResourceState, reference: &str, value: &str) {
+        // A text that the plan shows anyway, as a property or in a physical id, needs no hiding.
+        if is_in_properties(state, value) {
+            return;
+        }
+        self.references.entry(value.to_owned()).or_insert_with(|| reference.to_owned());
+
+        for part in generated_parts(value) {
+            let is_in_physical_id = record.resource_states().any(|(_, other)| other.id().contains(part));
+            if is_in_physical_id || is_in_properties(state, part) {
+                continue;
+            }
+
+            let prefix = if part == value { "" } else { "a part of " };
+            self.exposed.insert(part.to_owned(), format!("${{{prefix}{reference}}}"));
         }
     }
 
@@ -61,15 +70,22 @@ impl HandlerValues {
     }
 }
 
-/// Returns a value that nothing explains, and those of its parts at which a template may have split it.
-fn generated_parts(value: &str) -> impl Iterator<Item = &str> {
+/// If a value looks like a generated credential, returns it and those of its parts that `Fn::Split` may have passed on.
+fn generated_parts(value: &str) -> Vec<&str> {
+    if named_in(value).is_some() || value.starts_with("arn:") || !looks_generated(value) {
+        return Vec::new();
+    }
+
+    let parts = value.split(|sign: char| !sign.is_alphanumeric());
+    parts.filter(|part| looks_generated(part)).chain([value]).collect()
+}
+
+fn looks_generated(text: &str) -> bool {
     const SHORTEST: usize = 12;
 
-    let is_generated = |text: &&str| text.len() >= SHORTEST && is_credential("", text);
-    let whole = Some(value)
-        .filter(|value| named_in(value).is_none() && !value.starts_with("arn:") && is_generated(value));
-    whole
-        .into_iter()
-        .flat_map(|value| value.split(|sign: char| !sign.is_alphanumeric()).chain([value]))
-        .filter(is_generated)
+    text.len() >= SHORTEST && is_credential("", text)
+}
+
+fn is_in_properties(state: &ResourceState, text: &str) -> bool {
+    json::strings(state.properties()).any(|given| given.contains(text))
 }

@@ -30,43 +30,56 @@ pub(crate) fn texts_in(value: &Value) -> Vec<&str> {
 pub(crate) fn shortened(before: &str, after: &str) -> [String; 2] {
     let old = words(before);
     let new = words(after);
+
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let (head, old) = old.split_at(start);
     let (_, new) = new.split_at(start);
+
     let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
     let (old, tail) = old.split_at(old.len() - end);
     let (new, _) = new.split_at(new.len() - end);
-    let mut both = [(); 2].map(|()| elided(&head.concat(), 0, CONTEXT));
-    let mut add =
-        |old: &str, new: &str| both.iter_mut().zip([old, new]).for_each(|(all, part)| all.push_str(part));
+
+    let head = elided(&head.concat(), 0, CONTEXT);
+    let tail = elided(&tail.concat(), CONTEXT, 0);
+    shortened_middle(old, new).map(|middle| format!("{head}{middle}{tail}"))
+}
+
+/// Shortens the words between the first and the last difference of two texts.
+fn shortened_middle(old: &[&str], new: &[&str]) -> [String; 2] {
     if old.len() + new.len() > MOST_WORDS {
-        add(&old.concat(), &new.concat());
-    } else {
-        for (tag, of_old, of_new) in
-            capture_diff_slices(Algorithm::Myers, old, new).iter().map(similar::DiffOp::as_tag_tuple)
-        {
-            let [old, new] = [old.get(of_old), new.get(of_new)].map(|part| part.unwrap_or_default().concat());
-            if tag == DiffTag::Equal {
-                let common = elided(&old, CONTEXT, CONTEXT);
-                add(&common, &common);
-            } else {
-                add(&old, &new);
-            }
+        return [old.concat(), new.concat()];
+    }
+
+    let mut before = String::new();
+    let mut after = String::new();
+    for operation in capture_diff_slices(Algorithm::Myers, old, new) {
+        let (tag, old_range, new_range) = operation.as_tag_tuple();
+        let old_part = old.get(old_range).unwrap_or_default().concat();
+        let new_part = new.get(new_range).unwrap_or_default().concat();
+
+        if tag == DiffTag::Equal {
+            let common = elided(&old_part, CONTEXT, CONTEXT);
+            before.push_str(&common);
+            after.push_str(&common);
+        } else {
+            before.push_str(&old_part);
+            after.push_str(&new_part);
         }
     }
-    let tail = elided(&tail.concat(), CONTEXT, 0);
-    both.map(|text| text + &tail)
+    [before, after]
 }
 
 /// Splits a text into runs of letters and digits, and the single characters between them.
 fn words(text: &str) -> Vec<&str> {
-    let parts = text.split_inclusive(|letter: char| !letter.is_alphanumeric());
-    let split = parts.flat_map(|part| {
-        <[&str; 2]>::from(
-            part.split_at(part.trim_end_matches(|letter: char| !letter.is_alphanumeric()).len()),
-        )
-    });
-    split.filter(|word| !word.is_empty()).collect()
+    let is_separator = |letter: char| !letter.is_alphanumeric();
+
+    let mut words = Vec::new();
+    for part in text.split_inclusive(is_separator) {
+        let (word, separator) = part.split_at(part.trim_end_matches(is_separator).len());
+        words.extend([word, separator]);
+    }
+    words.retain(|word| !word.is_empty());
+    words
 }
 
 /// Keeps so many characters at the start and at the end of a text, unless that saves little.
