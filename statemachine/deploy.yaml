@@ -1,7 +1,7 @@
 # What a deploy does, in the order of its steps. README.md explains fields and variables. A step that is only a name is
 # in shared.yaml; a `$name` that no step assigns is in expressions.yaml. After a change: `cargo xtask state-machines`.
 # By the folder in this comment, `cdkdctl` knows that the installation can cancel.
-Comment: "Deploys the stacks of a cloud assembly without CloudFormation. An object below cancellations/ in the uploads bucket cancels it. Payloads: docs/contracts.md."
+Comment: "Deploys the stacks of a cloud assembly without CloudFormation. An object below cancellations/ in the uploads bucket cancels it. Payloads: docs/reference/contracts.md."
 steps:
 
 # Nothing is locked yet.

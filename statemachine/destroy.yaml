@@ -1,5 +1,5 @@
 # What a destroy does, in the order of its steps; deploy.yaml says how to read it.
-Comment: "Destroys stacks that cdkd deployed. Payloads: docs/contracts.md."
+Comment: "Destroys stacks that cdkd deployed. Payloads: docs/reference/contracts.md."
 steps:
 
 - on error: Abort all

@@ -1,5 +1,5 @@
 # What a search for changes does, in the order of its steps; README.md says how to read it.
-Comment: "Finds out what has changed in AWS since it was deployed. Payloads: docs/contracts.md."
+Comment: "Finds out what has changed in AWS since it was deployed. Payloads: docs/reference/contracts.md."
 steps:
 
 - on error: Explain error

@@ -145,7 +145,7 @@ firstErrorOfWave: |
 # How many characters the cause of one stack may have, so that those of all stacks in the list fit into one payload.
 causeLimitFor($list): $min([30000, $floor(80000 / $max([1, $count($list)]))])
 
-# The beginning of the two below. It sets `$explained` to the cause as docs/errors describes it, the JSON of
+# The beginning of the two below. It sets `$explained` to the cause as docs/reference/errors describes it, the JSON of
 # {code, message, hint, details}: functions fail with that, Lambda may wrap it, and for errors of AWS it is made here.
 explain($caught): |
   $cause := $exists($caught.Cause) ? $caught.Cause : '';

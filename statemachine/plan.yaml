@@ -1,5 +1,5 @@
 # The steps of a deploy that change nothing. README.md explains fields and variables. After a change: `cargo xtask state-machines`.
-Comment: "Says what a deploy would do, and changes nothing. Payloads: docs/contracts.md."
+Comment: "Says what a deploy would do, and changes nothing. Payloads: docs/reference/contracts.md."
 steps:
 
 - on error: Explain error

@@ -1,5 +1,5 @@
 # What a search for secrets does, in the order of its steps; README.md says how to read it.
-Comment: "Finds secrets in plain text in what cdkd has stored, and removes them. Payloads: docs/contracts.md."
+Comment: "Finds secrets in plain text in what cdkd has stored, and removes them. Payloads: docs/reference/contracts.md."
 steps:
 
 - on error: Explain error

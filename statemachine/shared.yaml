@@ -173,7 +173,7 @@ states:
   Next: fail
 - Explain error: Brings an error that no `abort` has put into words into the documented form
   Assign: {error: {Error: $error.Error, Cause: $fullCause($error)}}
-- Run failed: "`Error` is a code of docs/errors, `Cause` the JSON {code, message, hint, details}"
+- Run failed: "`Error` is a code of docs/reference/errors, `Cause` the JSON {code, message, hint, details}"
   Type: Fail
   Error: $error.Error
   Cause: $error.Cause

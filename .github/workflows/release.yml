@@ -1,6 +1,6 @@
 # A tag such as `v1.2.0` makes a release. Each of its archives has the command `cdkdctl` for one system and, in the folder
 # `package` beside it, the functions that `cdkdctl install` installs. The npm packages have the same contents.
-# `docs/internals/development.md` has the steps of a release.
+# `docs/contributing/development.md` has the steps of a release.
 name: release
 
 on:

@@ -1,4 +1,4 @@
-//! Keeps the order of the modules of `shared/core` and `shared/aws` that `docs/internals/architecture.md` states.
+//! Keeps the order of the modules of `shared/core` and `shared/aws` that `docs/contributing/architecture.md` states.
 
 use std::fs;
 
@@ -41,7 +41,7 @@ fn a_module_of_the_aws_crate_uses_only_those_before_it() {
 
 /// `block` is the position of the list among the fences of its section.
 fn check_order(folder: &str, block: usize) {
-    let page = fs::read_to_string(workspace::root().join("docs/internals/architecture.md")).unwrap();
+    let page = fs::read_to_string(workspace::root().join("docs/contributing/architecture.md")).unwrap();
     let (_, section) = page.split_once("## The order of modules").unwrap();
     let order: Vec<&str> = section.split("```").nth(block).unwrap().split_whitespace().collect();
     let rank = |module: &str| order.iter().position(|other| *other == module);
@@ -55,7 +55,11 @@ fn check_order(folder: &str, block: usize) {
             continue;
         }
         let modules: Vec<&str> = file.trim_end_matches("/mod").split('/').collect();
-        assert!(rank(modules[0]).is_some(), "docs/internals/architecture.md gives `{}` no place", modules[0]);
+        assert!(
+            rank(modules[0]).is_some(),
+            "docs/contributing/architecture.md gives `{}` no place",
+            modules[0]
+        );
         let names = [used(&source, "crate::"), used(&source, &"super::".repeat(modules.len()))].concat();
         upward.extend(
             names

@@ -21,7 +21,7 @@ pub struct Arguments {
     /// Also lists what is explained or skipped
     #[arg(long, short)]
     verbose: bool,
-    /// Also checks that the file has exactly the types that `docs/resource-types.md` marks as recorded
+    /// Also checks that the file has exactly the types that `docs/reference/resource-types.md` marks as recorded
     #[arg(long)]
     check_types: bool,
 }
@@ -29,7 +29,7 @@ pub struct Arguments {
 /// What stands for a value of the template that the recorder could not evaluate.
 const UNRESOLVED: &str = "__unresolved__";
 
-/// The types that `docs/resource-types.md` marks as recorded, one on each line.
+/// The types that `docs/reference/resource-types.md` marks as recorded, one on each line.
 pub const RECORDED_TYPES: &str = include_str!("recordings/types.txt");
 
 struct Recording {

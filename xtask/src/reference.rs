@@ -24,7 +24,7 @@ fn the_generated_page_of_errors_is_current() {
         let kind = format!("{:?}", code.kind()).to_lowercase();
         writeln!(page, "| [{name}]({name}.md) | {kind} | {sentence}. |").unwrap();
     }
-    check_generated("docs/errors/README.md", &page).unwrap();
+    check_generated("docs/reference/errors/README.md", &page).unwrap();
 }
 
 /// Returns the heading under which a type is listed, with its explanation.
@@ -105,5 +105,5 @@ fn the_generated_page_of_resource_types_is_current() {
             writeln!(page, "| `{service}` | {} |", resources.join(", ")).unwrap();
         }
     }
-    check_generated("docs/resource-types.md", &page).unwrap();
+    check_generated("docs/reference/resource-types.md", &page).unwrap();
 }

@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why something has failed, and how to mend it. Errors of cdkd have a page in `docs/errors`.
+/// Why something has failed, and how to mend it. Errors of cdkd have a page in `docs/reference/errors`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Error(Box<Cause>);
 

@@ -1,7 +1,7 @@
 //! Errors say what happened, to whom, and how to fix it.
 //!
 //! An [`Error`] has a [`Code`], a message and a hint. The code is a stable name: Step Functions matches on
-//! it, and `docs/errors/<Code>.md` explains it. The [`Kind`] of the code tells the caller what to do. The
+//! it, and `docs/reference/errors/<Code>.md` explains it. The [`Kind`] of the code tells the caller what to do. The
 //! message says what happened and to whom, and the hint says how to fix it.
 
 use std::fmt;
@@ -30,7 +30,7 @@ pub enum Kind {
 macro_rules! codes {
     ($( $(#[$doc:meta])* $name:ident: $kind:ident, )*) => {
         /// The stable name of an error, which a failed execution has as its `Error`. The page
-        /// `docs/errors/<name>.md` explains it.
+        /// `docs/reference/errors/<name>.md` explains it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Code { $( $(#[$doc])* $name, )* }
 
@@ -46,7 +46,7 @@ macro_rules! codes {
             /// Returns the page that explains the error, in Markdown.
             pub const fn page(self) -> &'static str {
                 match self {
-                    $(Code::$name => include_str!(concat!("../../../docs/errors/", stringify!($name), ".md")),)*
+                    $(Code::$name => include_str!(concat!("../../../docs/reference/errors/", stringify!($name), ".md")),)*
                 }
             }
 

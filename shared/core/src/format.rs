@@ -1,4 +1,4 @@
-//! Reads and writes stored documents together with the version of their format. `docs/internals/formats.md` lists them.
+//! Reads and writes stored documents together with the version of their format. `docs/contributing/formats.md` lists them.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Follows `docs/getting-started.md`: writes its files, runs its commands as they are written, and compares their output.
+//! Follows `docs/getting-started/first-deploy.md`: writes its files, runs its commands as they are written, and compares their output.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
@@ -65,7 +65,7 @@ fn the_commands_of_the_page_work_as_they_are_written() {
     let world = World::start(Options::default());
     let api = world.aws.api();
     let mut shell = Shell::new(&world);
-    let page = fs::read_to_string(workspace::root().join("docs/getting-started.md")).unwrap();
+    let page = fs::read_to_string(workspace::root().join("docs/getting-started/first-deploy.md")).unwrap();
     let mut timeouts = Vec::new();
     for block in page.split("```").skip(1).step_by(2) {
         if let Some(file) = block.strip_prefix("js\n// ") {

@@ -1,4 +1,4 @@
-//! The examples in `docs/pipelines.md` do what the page says, with the roles of that page. The programs of others that they call
+//! The examples in `docs/guides/pipelines.md` do what the page says, with the roles of that page. The programs of others that they call
 //! are small scripts here, which note what they are asked to do.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
@@ -78,7 +78,7 @@ fn the_example_for_gitlab_comments_and_deploys_dev_before_prod() {
 }
 
 fn page() -> String {
-    fs::read_to_string(workspace::root().join("docs/pipelines.md")).unwrap()
+    fs::read_to_string(workspace::root().join("docs/guides/pipelines.md")).unwrap()
 }
 
 /// Returns the example that begins with a line.

@@ -90,7 +90,7 @@ fn check_resources(world: &World, stack: &str) {
     assert!(parameter("DebugA7303C21").as_str().unwrap().ends_with("/debug"));
 }
 
-/// Checks that a record has the form that `docs/internals/state-documents.md` describes.
+/// Checks that a record has the form that `docs/contributing/state-documents.md` describes.
 fn check_record(world: &World, stack: &str) {
     let record = world.record(stack);
     let mut keys: Vec<&str> = record.as_object().unwrap().keys().map(String::as_str).collect();

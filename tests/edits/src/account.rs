@@ -159,7 +159,7 @@ impl Account {
         }
     }
 
-    /// Returns the documents of the stacks in the newest plan (`docs/internals/run-documents.md`).
+    /// Returns the documents of the stacks in the newest plan (`docs/contributing/run-documents.md`).
     pub fn newest_plan(&self) -> Result<Vec<Value>> {
         let request = json!({ "stateMachineArn": self.api().machine_arn("cdkd-plan"), "maxResults": 1 });
         let newest = self.api().json(Json::StepFunctions, "ListExecutions", &request)?;

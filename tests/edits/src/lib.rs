@@ -1,5 +1,5 @@
 //! Deploys the commits of the CDK app in `tests/apps/changing` as its team would, and asks the services of the emulator after
-//! each deploy what became of it. `docs/internals/testing.md` describes the checks.
+//! each deploy what became of it. `docs/contributing/testing.md` describes the checks.
 
 mod account;
 mod alarm;

@@ -14,7 +14,7 @@ use crate::terminal::Terminal;
 pub enum Way {
     /// `cdkdctl deploy` on a terminal
     Terminal,
-    /// The commands of `docs/pipelines.md`
+    /// The commands of `docs/guides/pipelines.md`
     Pipeline,
     /// `cdkdctl watch` on a terminal
     Watch,
@@ -102,12 +102,12 @@ fn asks_about_loss(shown: &str) -> bool {
 
 /// Runs the two commands with which the example for GitHub deploys `Prod`, for both stages. A mapping file takes the place of `--moves auto`.
 fn run_pipeline(account: &Account, arguments: &[String]) -> Result<Attempt> {
-    let page = std::fs::read_to_string(workspace::root().join("docs/pipelines.md"))
+    let page = std::fs::read_to_string(workspace::root().join("docs/guides/pipelines.md"))
         .map_err(|error| error.to_string())?;
     let command = |start: &str| {
         let example = page.split_once("```yaml\n").map(|(_, example)| example).unwrap_or_default();
         let found = example.find(start).and_then(|at| example[at..].split([';', '\n']).next());
-        found.ok_or_else(|| format!("the first example in docs/pipelines.md has no `{start}`"))
+        found.ok_or_else(|| format!("the first example in docs/guides/pipelines.md has no `{start}`"))
     };
     let plan = command("cdkdctl plan cdk.out ")?;
     let deploy = command("cdkdctl deploy --plan ")?;

@@ -1,5 +1,5 @@
 //! Runs whole executions of the real functions against AWS in memory, on generated histories of two apps. After each run, the cloud
-//! is checked. `docs/internals/testing.md` describes it.
+//! is checked. `docs/contributing/testing.md` describes it.
 
 mod app;
 mod aws;

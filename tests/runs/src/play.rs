@@ -622,7 +622,7 @@ impl Player<'_> {
                     .collect();
                 let &[(to, new, _)] = places.as_slice() else { continue };
                 let has = |stack, slot| self.checker.view.stack(stack).ids.contains_key(&resource.path(slot));
-                // A logical id can be used again only in a later deploy (docs/moves.md).
+                // A logical id can be used again only in a later deploy (docs/guides/moves.md).
                 let is_in_use = app
                     .get(&from)
                     .and_then(|stack| stack.resources.get(slot))

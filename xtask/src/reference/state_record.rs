@@ -102,5 +102,5 @@ fn the_generated_page_of_the_state_record_is_current() {
         !page.contains("[`") && !page.contains("crate::"),
         "these comments cannot link to items:\n{page}"
     );
-    check_generated("docs/internals/state-record.md", &page).unwrap();
+    check_generated("docs/contributing/state-record.md", &page).unwrap();
 }

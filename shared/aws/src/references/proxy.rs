@@ -54,7 +54,7 @@ impl ProxyStack<'_> {
         let is_denied = failure.denied();
         let error = failure.into_error(&format!("{verb} the proxy stack of {}", self.session.key));
         if is_denied {
-            error.hint("allow it for the role `cdkd-exec`, as docs/proxy-stacks.md says")
+            error.hint("allow it for the role `cdkd-exec`, as docs/reference/proxy-stacks.md says")
         } else {
             error
         }

@@ -191,7 +191,7 @@ async fn warn_of_stacks_left_behind(
         let names: Vec<String> = left.iter().map(ToString::to_string).collect();
         terminal.announce(&format!(
             "warning: `{bucket}` has no records of {} below `{prefix}/`. These stacks keep running without cdkd, and a deploy would \
-             build twins of them. Copy the state first, as docs/storage.md says.",
+             build twins of them. Copy the state first, as docs/reference/storage.md says.",
             abridged(&names, NAMED, ", ")
         ));
     }

@@ -335,7 +335,7 @@ mod tests {
             let usage = help(command, "Usage: {usage}\n\n{all-args}");
             writeln!(page, "\n## {}\n\n{about}.\n\n```\n{usage}\n```", names.join(", ")).unwrap();
         }
-        workspace::check_generated("docs/cdkdctl.md", &page).unwrap();
+        workspace::check_generated("docs/reference/cdkdctl.md", &page).unwrap();
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl Release {
         if config.print && self.resources.is_empty() {
             let message = "`--print` does not work with `release`, which needs too many commands";
             return Err(Error::of(Code::InvalidInput, message)
-                .hint("`--dry-run` shows what it would do, and docs/release.md describes its steps"));
+                .hint("`--dry-run` shows what it would do, and docs/guides/release.md describes its steps"));
         }
         let client = connect(config, terminal).await?;
         let found = deployed::Deployed { client: &client, config, terminal }.find().await?;

@@ -1,7 +1,7 @@
 //! This module decides whether a run leaves assets in the storage of `cdk bootstrap`, although the region has
 //! storage of cdkd's own.
 //!
-//! This is meant for apps that CloudFormation deploys too (`docs/assets.md`).
+//! This is meant for apps that CloudFormation deploys too (`docs/concepts/assets.md`).
 
 use serde_json::{Map, Value};
 

@@ -1,4 +1,4 @@
-//! The inputs of the state machines, as a client writes and the functions read them. `docs/executions.md` says what the
+//! The inputs of the state machines, as a client writes and the functions read them. `docs/reference/executions.md` says what the
 //! fields mean, and [`crate::assembly::input`] checks their values.
 //!
 //! Defaults are left out, so that an earlier installation meets only the fields that were asked for.

@@ -1,4 +1,4 @@
-//! The fields of all inputs that people write. `docs/executions.md` and `docs/contracts.md` say what they mean.
+//! The fields of all inputs that people write. `docs/reference/executions.md` and `docs/reference/contracts.md` say what they mean.
 
 use super::Form;
 use super::execution::{DeployRequest, StartDestroy, StartDrift, StartScrub};

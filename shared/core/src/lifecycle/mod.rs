@@ -1,4 +1,4 @@
-//! The life of a resource: create, update, replace, delete and undo. `docs/lifecycle.md` states what always holds.
+//! The life of a resource: create, update, replace, delete and undo. `docs/concepts/lifecycle.md` states what always holds.
 //!
 //! This code waits for others, so it is `async`, but it has no runtime and no clock. Everything outside comes from a [`Host`]
 //! and its four [providers](crate::provider). The function `provision` gives it AWS, and the simulation a cloud in memory.

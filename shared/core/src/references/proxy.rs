@@ -1,5 +1,5 @@
 //! A proxy stack stands for a stack of cdkd in CloudFormation, under the same name. It has no resources of the app: only
-//! exports and outputs as literal values, and imports (`docs/proxy-stacks.md`).
+//! exports and outputs as literal values, and imports (`docs/reference/proxy-stacks.md`).
 //!
 //! An export leaves the proxy stack before its resource is touched, and enters it after it is on record. CloudFormation refuses
 //! to remove an export that a stack imports, so it decides every race with its own stacks.

@@ -1,4 +1,4 @@
-//! The history of a stack has an entry for each run that has begun to change it. `docs/history.md` describes it.
+//! The history of a stack has an entry for each run that has begun to change it. `docs/concepts/history.md` describes it.
 //!
 //! A run writes its entry before its first change. It writes it again in the turn of the stack if resources have moved before that, and
 //! once more if it rolls the stack back. The key stays the same, and names the revision that the run has found. So a listing tells

@@ -1,4 +1,4 @@
-//! Tells whether the record of a stack is the one that cdkd has written last. `docs/storage.md` describes the rules.
+//! Tells whether the record of a stack is the one that cdkd has written last. `docs/reference/storage.md` describes the rules.
 //!
 //! The check has two stages, so that a deploy pays only one listing. [`is_doubtful`] and [`Traces::contradict`] look at what a
 //! run reads anyway. Only if one of them objects, [`examine`] decides from the versions of the record.

@@ -1,5 +1,5 @@
 //! A person cancels a deploy with an object in the uploads bucket, where whoever may deploy can write. The steps of the run look for
-//! it, and fail with `Cancelled`. That is rolled back like any other failure. `docs/incidents.md` says what people see.
+//! it, and fail with `Cancelled`. That is rolled back like any other failure. `docs/guides/incidents.md` says what people see.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Decides which stacks have left an app, and which of them a deploy destroys. `docs/prune-and-expire.md` has the details.
+//! Decides which stacks have left an app, and which of them a deploy destroys. `docs/guides/previews.md` has the details.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
 //! This module splits resources whose type Cloud Control does not serve into parts of types that it does
-//! serve (`docs/internals/decisions/single-resource-stacks.md`).
+//! serve (`docs/contributing/decisions/single-resource-stacks.md`).
 
 use serde_json::{Map, Value};
 

@@ -3,7 +3,7 @@
 //! Cloud Control runs the handlers of CloudFormation. Those of some types wait for a fixed time after the resource can be
 //! used: half a minute for a queue, a minute for a rule. For these types cdkd calls the service itself. Everything else
 //! goes through Cloud Control, also a resource with a property that the file of its type does not know. Either way can
-//! change and delete what the other has made. `docs/internals/decisions/call-services-that-wait.md` says more.
+//! change and delete what the other has made. `docs/contributing/decisions/call-services-that-wait.md` says more.
 //!
 //! Cloud Control does not support some types at all. For these, the service is the only way
 //! ([`is_only_way`]).

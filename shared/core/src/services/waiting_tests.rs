@@ -164,7 +164,7 @@ fn a_definition_is_done_when_step_functions_returns_it() {
 
 #[test]
 fn the_manual_says_for_each_type_why_its_handler_waits() {
-    let page = include_str!("../../../../docs/internals/decisions/call-services-that-wait.md");
+    let page = include_str!("../../../../docs/contributing/decisions/call-services-that-wait.md");
     for name in TYPES.iter().map(|known| known.name).chain(EVERYDAY_UPDATES.iter().map(|(name, _)| *name)) {
         let short = format!("`{}`", name.trim_start_matches("AWS::"));
         assert!(page.lines().any(|line| line.starts_with('|') && line.contains(&short)), "{name}");

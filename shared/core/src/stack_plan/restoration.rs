@@ -1,5 +1,5 @@
 //! A rollback gives each logical id the very resource that it had in an earlier deploy, and deletes only what
-//! cdkd has created since. `docs/history.md` has the details.
+//! cdkd has created since. `docs/concepts/history.md` has the details.
 
 use std::collections::{BTreeMap, BTreeSet};
 

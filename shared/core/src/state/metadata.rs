@@ -1,4 +1,4 @@
-//! What cdkd notes in the state of a resource: the field `metadata.cdkd` (`docs/internals/state-record.md`).
+//! What cdkd notes in the state of a resource: the field `metadata.cdkd` (`docs/contributing/state-record.md`).
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

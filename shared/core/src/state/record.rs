@@ -1,5 +1,5 @@
 //! This module reads and writes the record of a stack, `state.json`, which says what is deployed. It has the
-//! form that the cdkd command line tool uses (`docs/internals/state-documents.md`).
+//! form that the cdkd command line tool uses (`docs/contributing/state-documents.md`).
 //!
 //! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
 //! the content that was read; only the order of fields may differ ([`super::field`]).
@@ -26,7 +26,7 @@ use crate::value::strictly_equal;
 pub(crate) const CURRENT_VERSION: u64 = 9;
 
 /// The newest version of the command line tool in which resource states, outputs, exports and imports are
-/// known to mean what they mean in [`CURRENT_VERSION`]. `docs/cdkd-cli.md` lists what each version adds.
+/// known to mean what they mean in [`CURRENT_VERSION`]. `docs/reference/cdkd-cli.md` lists what each version adds.
 const NEWEST_KNOWN_VERSION: u64 = 16;
 
 /// The record of a stack.

@@ -1,5 +1,5 @@
 //! Gives typed access to the fields in which a record refers to other stacks: `imports`, `outputReads`,
-//! `cfnImports`, `exportNames`, `withdrawing`, `superseded` and `claims` (`docs/internals/state-documents.md`).
+//! `cfnImports`, `exportNames`, `withdrawing`, `superseded` and `claims` (`docs/contributing/state-documents.md`).
 //!
 //! Only [`crate::references::imports`] writes the lists of reads, and only
 //! [`crate::references::export_state`] writes what is exported. A test searches the sources for other

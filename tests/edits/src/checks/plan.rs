@@ -9,7 +9,7 @@ use crate::Result;
 use crate::account::{APP_NAME, Account, Snapshot};
 use crate::history::Commit;
 
-/// What a plan has shown. A row is that of a resource in `docs/internals/run-documents.md`.
+/// What a plan has shown. A row is that of a resource in `docs/contributing/run-documents.md`.
 pub struct Plan {
     /// The rows, each with the address of its resource.
     rows: Vec<(String, Value)>,

@@ -80,7 +80,7 @@ impl Scene<'_> {
                 for (slot, layer) in layers {
                     let exists = buckets.iter().any(|bucket| s3.current(bucket, &asset_of(layer)).is_some());
                     let has_collected = self.runs.iter().any(|run| run.intent.machine == "collect-garbage");
-                    // Nobody knows of the assets that a stack uses while CloudFormation has it (docs/release.md).
+                    // Nobody knows of the assets that a stack uses while CloudFormation has it (docs/guides/release.md).
                     let was_released = self.checker.known(name).was_released;
                     ensure(
                         exists || !has_collected || was_released,

@@ -412,7 +412,7 @@ impl Checker {
             format!("{left:?}")
         })?;
         let s3 = account.s3.borrow();
-        // What a drift check has observed is a cache that outlives its stack (docs/storage.md).
+        // What a drift check has observed is a cache that outlives its stack (docs/reference/storage.md).
         let is_of_stack = |key: &&str| {
             !key.starts_with("cdkd-drift/")
                 && STACKS

@@ -38,7 +38,7 @@ impl Checker {
         }
         self.may_stay.extend(&account.cloud.borrow().retained);
 
-        // What was still to be deleted does not go to CloudFormation (docs/release.md).
+        // What was still to be deleted does not go to CloudFormation (docs/guides/release.md).
         for stack in STACKS.into_iter().filter(|name| after.stack(*name).is_in_cloudformation) {
             let seen = self.view.stack(stack);
             let is_left =

@@ -1,4 +1,4 @@
-//! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/history.md` has the details.
+//! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/concepts/history.md` has the details.
 //!
 //! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are undone with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.

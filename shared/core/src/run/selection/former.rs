@@ -1,4 +1,4 @@
-//! Adds the stacks that the app no longer has, and out of which resources move. See `docs/moves.md`.
+//! Adds the stacks that the app no longer has, and out of which resources move. See `docs/guides/moves.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The rules that an administrator has set for the installation. `docs/installation-rules.md` describes them.
+//! The rules that an administrator has set for the installation. `docs/reference/installation-rules.md` describes them.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

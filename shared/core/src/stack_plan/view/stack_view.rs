@@ -1,4 +1,4 @@
-//! The plan of a stack as people, pipelines and the review function get it. `docs/internals/run-documents.md` describes its JSON.
+//! The plan of a stack as people, pipelines and the review function get it. `docs/contributing/run-documents.md` describes its JSON.
 //!
 //! A client may read the view of another version. So every field has a default, unknown fields are ignored, and a name that this
 //! version does not know hides nothing else.

@@ -736,7 +736,7 @@ impl<'a> PlannedStacks<'a> {
     }
 
     /// Whether a stack without resources in the app follows as it was deployed, because it is not selected or not the app's own, or
-    /// because it is not pruned and no new stack has one of its logical ids (`docs/prune-and-expire.md`).
+    /// because it is not pruned and no new stack has one of its logical ids (`docs/guides/previews.md`).
     fn follows_instead_of_leaving(&self, stack: StackName) -> bool {
         let intent = &self.run.intent;
         let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());

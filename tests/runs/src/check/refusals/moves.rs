@@ -1,4 +1,4 @@
-//! Confirms that a move which a run asks for is not possible. `docs/moves.md` has the details.
+//! Confirms that a move which a run asks for is not possible. `docs/guides/moves.md` has the details.
 
 use super::PlannedStacks;
 use crate::app::{Kind, Resource, Slot, StackName};
