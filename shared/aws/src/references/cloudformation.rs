@@ -1,7 +1,7 @@
 //! Asks CloudFormation for the exports and outputs of the stacks that it manages, but only if no record has
 //! the name (requirements E14, E33).
 //!
-//! See `docs/contributing/decisions/ask-cloudformation-last.md`.
+//! See `docs/contributing/decisions/references.md#cloudformation-is-asked-last`.
 //!
 //! Source: AWS CloudFormation API Reference, `ListExports` and `DescribeStacks`.
 

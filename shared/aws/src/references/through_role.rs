@@ -1,6 +1,6 @@
 //! Reads records of this or another account with the credentials of a role (requirements G3, G4, G8, G10, G11).
 //!
-//! `docs/contributing/decisions/assume-a-role-once-per-function-process.md` says why the invocations of a run do not share
+//! `docs/contributing/decisions/references.md#each-process-assumes-a-reader-role-itself` says why the invocations of a run do not share
 //! the credentials. Source: AWS Security Token Service API Reference, `AssumeRole`.
 
 use std::rc::Rc;

@@ -209,7 +209,7 @@ impl SecretReader {
     }
 
     /// Returns an attribute that a custom resource has returned with `NoEcho`. Another stack gets it only in the same execution
-    /// (`docs/contributing/decisions/read-generated-secrets-when-needed.md`).
+    /// (`docs/contributing/decisions/secrets.md#generated-secrets-are-read-on-demand`).
     async fn no_echo_attribute(&self, minted: &GeneratedSecret, region: Region) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier, attribute } = minted;
         let gone = || {

@@ -1,7 +1,7 @@
 //! Buckets that cdkd creates. They are encrypted, private, and closed to other accounts and to requests without TLS. The state bucket also
 //! has versioning and sends its events to EventBridge. Asset buckets have neither.
 //!
-//! `docs/contributing/decisions/assets-have-their-own-storage.md` says why assets are not in the state bucket.
+//! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why assets are not in the state bucket.
 
 use std::time::Duration;
 

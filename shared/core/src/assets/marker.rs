@@ -1,7 +1,7 @@
 //! The marker of a region says that assets are published to storage of cdkd's own there, and names the bucket
 //! and the repository.
 //!
-//! `docs/contributing/decisions/assets-have-their-own-storage.md` says why there is a marker. The rules for names come
+//! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why there is a marker. The rules for names come
 //! from "General purpose bucket naming rules" in the Amazon S3 User Guide and from `CreateRepository` in the
 //! Amazon ECR API Reference.
 

@@ -4,7 +4,7 @@
 //! The characters before and after a name decide whether it is complete: `….backup` and `my-…` are other
 //! buckets. If a neighbouring text is not known yet, it counts as a part of the name (requirements A2, A4).
 //!
-//! `docs/contributing/decisions/redirect-only-constant-text.md` says why.
+//! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

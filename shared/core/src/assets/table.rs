@@ -6,7 +6,7 @@
 //! whose names `cdk bootstrap` creates by default, with any qualifier. Names that a user has chosen stay as
 //! they are in the assembly.
 //!
-//! `docs/contributing/decisions/assets-have-their-own-storage.md` says why.
+//! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -2,11 +2,11 @@
 //!
 //! An invocation that enters stores a fence, waits until no earlier invocation can still be running, and only
 //! then reads the record. While it waits, its fence counts as ended, because nobody has to wait for it in turn. If another writer takes a number of the journal first, the invocation makes no
-//! further call (requirements L4, L8, L11). See `docs/contributing/decisions/fence-then-check-the-lock.md` and
-//! `docs/contributing/decisions/take-over-rewrites-every-record.md`.
+//! further call (requirements L4, L8, L11). See `docs/contributing/decisions/recovery.md#the-lock-is-checked-again-after-the-fence` and
+//! `docs/contributing/decisions/recovery.md#a-takeover-rewrites-every-record`.
 //!
 //! A fence lasts only for some seconds. An invocation that works longer renews it again and again, and stops if
-//! it cannot (requirement L16). See `docs/contributing/decisions/leases-of-seconds.md`.
+//! it cannot (requirement L16). See `docs/contributing/decisions/recovery.md#a-lease-lasts-six-seconds`.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The handshake between the stacks of a run and all other stacks. A run writes what it is about to do into
 //! its own records, and then reads the records of the others. If it is refused, it leaves every record as it
-//! found it (requirements E4, E18, E22, E24, E25, E27, E28). See `docs/contributing/decisions/record-intent-before-looking.md`.
+//! found it (requirements E4, E18, E22, E24, E25, E27, E28). See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

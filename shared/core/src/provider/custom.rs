@@ -17,7 +17,7 @@ const LONGEST: u64 = 3600;
 
 /// Creates the properties of a request: `{"ResourceProperties": …, "OldResourceProperties": …}`. Each scalar
 /// becomes a string, as in the requests of CloudFormation, and a dynamic reference to a secret stays as it is
-/// (`docs/contributing/decisions/handlers-read-secrets-themselves.md`). Only an update has `old` properties.
+/// (`docs/contributing/decisions/secrets.md#handlers-resolve-dynamic-references-themselves`). Only an update has `old` properties.
 pub fn body(properties: &Node, old: Option<&Node>) -> Node {
     let mut body = IndexMap::from([("ResourceProperties".to_owned(), written(properties))]);
     if let Some(old) = old {

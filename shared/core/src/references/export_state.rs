@@ -1,7 +1,7 @@
 //! Changes the exports on record, and checks what other stacks have on record. These are the steps of the
 //! [handshake](crate::protocol::handshake): producer and consumer each write their intent into their own
 //! record and then look at that of the other. S3 is strongly consistent, so one of the two always sees the
-//! other (`docs/contributing/decisions/record-intent-before-looking.md`).
+//! other (`docs/contributing/decisions/references.md#record-the-intent-then-read`).
 //!
 //! The consumer's second read compares the value and not only the name, because the producer may have been
 //! destroyed and deployed again between the two reads (requirement E25).

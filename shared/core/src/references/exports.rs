@@ -2,7 +2,7 @@
 //!
 //! Unlike in CloudFormation, outputs and exports share one namespace: each output is stored under its own
 //! name and, if it is exported, also under its export name in the same map
-//! (`docs/contributing/decisions/outputs-and-exports-share-names.md`). [`listing`] alone decides which keys there are, so
+//! (`docs/contributing/decisions/references.md#outputs-and-exports-share-their-names`). [`listing`] alone decides which keys there are, so
 //! a plan shows exactly the entries that the deploy publishes (requirement E3).
 
 use std::collections::{BTreeMap, BTreeSet};

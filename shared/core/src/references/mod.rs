@@ -1,5 +1,5 @@
 //! References between stacks: what a stack exports and imports, and how a live consumer is kept from losing
-//! its producer (`docs/contributing/decisions/record-intent-before-looking.md`).
+//! its producer (`docs/contributing/decisions/references.md#record-the-intent-then-read`).
 //!
 //! On the producer's side, [`exports`] decides what a template publishes and what a deploy takes away,
 //! [`export_state`] writes this into the record, and [`scan`] finds the consumers. On the consumer's side,

@@ -157,7 +157,7 @@ pub enum Intent<'a> {
 }
 
 /// Refuses the intent if the scan found consumers. The error names every consumer with its region and
-/// exports, and the two ways out. There is no way to force it (`docs/contributing/decisions/no-forced-destroy.md`).
+/// exports, and the two ways out. There is no way to force it (`docs/contributing/decisions/references.md#a-destroy-cannot-be-forced`).
 ///
 /// # Errors
 /// Returns [`Code::StackHasActiveImportsError`] if the scan found consumers.

@@ -2,7 +2,7 @@
 //!
 //! A consumer records what it imports, and then looks at the producer a second time. A producer withdraws
 //! what it takes away, and then scans for consumers. So one of the two always sees the other. A refusal
-//! leaves the records as they were found. See `docs/contributing/decisions/record-intent-before-looking.md`.
+//! leaves the records as they were found. See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
 
 use std::collections::BTreeMap;
 

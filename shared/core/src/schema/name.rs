@@ -1,4 +1,4 @@
-//! This module creates the physical names of resources: see `docs/contributing/decisions/generated-names-are-new.md`.
+//! This module creates the physical names of resources: see `docs/contributing/decisions/resources.md#generated-names-are-never-reused`.
 
 use std::fmt;
 

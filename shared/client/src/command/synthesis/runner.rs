@@ -1,6 +1,6 @@
 //! Runs an app: directly if there is a recording of the environment that the CDK CLI gives it, and otherwise through the CLI.
 //!
-//! `docs/contributing/decisions/the-environment-of-cdk-is-recorded.md` has the reasons.
+//! `docs/contributing/decisions/startup.md#the-environment-of-the-cdk-cli-is-recorded` has the reasons.
 
 use std::process::{Command, Stdio};
 use std::{fs, thread};

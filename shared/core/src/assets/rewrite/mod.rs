@@ -6,7 +6,7 @@
 //! An expression without a name stays byte for byte as it is. One with a name is replaced by a `Fn::Join` of
 //! the texts and the remaining expressions.
 //!
-//! `docs/contributing/decisions/redirect-only-constant-text.md` says why.
+//! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
 
 mod fold;
 

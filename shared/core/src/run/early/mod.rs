@@ -3,7 +3,7 @@
 //! `prepare` [chooses](choose) these resources. The stack then works in rounds. In each, `resolve` writes an [`EarlyPlan`] with the
 //! values that the producers [offer](EarlyValues) so far, and `provision` carries it out until further values exist or the turn of
 //! the stack has come. The ordinary steps follow, and continue the calls that are open.
-//! `docs/contributing/decisions/new-stacks-start-early.md` says why this is safe.
+//! `docs/contributing/decisions/runs.md#new-stacks-start-early` says why this is safe.
 
 mod choice;
 mod round;

@@ -410,7 +410,7 @@ mod tests {
     }
 
     /// Each look costs nine events in the history of the execution: two for the pause, five for the function,
-    /// and two for the choice after it. `docs/contributing/decisions/waiting-runs-stand-in-line.md` names these numbers.
+    /// and two for the choice after it. `docs/contributing/decisions/runs.md#waiting-runs-have-no-locks` names these numbers.
     #[test]
     fn f2_a_day_of_waiting_fits_into_a_history() {
         let events = |hours: i64, is_first: bool| {

@@ -1,7 +1,7 @@
 //! Starts the next synthesis while the user of `watch` is still typing.
 //!
 //! The real command of the app starts with a script that loads the libraries, and then pauses before the first module of the user.
-//! After that, only the app itself is left to run. `docs/contributing/decisions/synthesis-starts-before-the-save.md` has the reasons.
+//! After that, only the app itself is left to run. `docs/contributing/decisions/startup.md#watch-starts-the-app-before-the-save` has the reasons.
 
 mod process;
 
