@@ -13,10 +13,10 @@ const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 /// Those that examine all stacks.
 const SEARCHES: [&str; 2] = ["drift", "scrub"];
 
-/// The letters of the groups in `docs/contributing/requirements.md`. The name of a requirement is its letter and a number.
+/// The letters of the groups in `tests/requirements.md`. The name of a requirement is its letter and a number.
 const GROUPS: &str = "EGSATLPFU";
 
-/// The line in `docs/contributing/requirements.md` that marks a requirement without a test.
+/// The line in `tests/requirements.md` that marks a requirement without a test.
 const NOT_BUILT: &str = "Not built yet.";
 
 /// Marks of comments that cite notes which were never part of this repository.
@@ -310,23 +310,23 @@ pub(crate) fn sources() -> Vec<(String, String)> {
     sources
 }
 
-/// Returns the requirements of `docs/contributing/requirements.md`, and whether each is marked as not built.
+/// Returns the requirements of `tests/requirements.md`, and whether each is marked as not built.
 fn requirements() -> BTreeMap<String, bool> {
-    let page = fs::read_to_string(workspace::root().join("docs/contributing/requirements.md")).unwrap();
+    let page = fs::read_to_string(workspace::root().join("tests/requirements.md")).unwrap();
     let mut requirements = BTreeMap::new();
     for requirement in page.split("\n### ").skip(1) {
         let (heading, text) = requirement.split_once('\n').unwrap();
         let (number, _title) = heading
             .split_once(": ")
-            .unwrap_or_else(|| panic!("docs/contributing/requirements.md: `{heading}` has no title"));
+            .unwrap_or_else(|| panic!("tests/requirements.md: `{heading}` has no title"));
         assert!(
             is_requirement(number),
-            "docs/contributing/requirements.md: `{number}` is not one of the letters {GROUPS} and a number"
+            "tests/requirements.md: `{number}` is not one of the letters {GROUPS} and a number"
         );
         let is_marked = text.lines().any(|line| line == NOT_BUILT);
         assert!(
             requirements.insert(number.to_owned(), is_marked).is_none(),
-            "docs/contributing/requirements.md has {number} twice"
+            "tests/requirements.md has {number} twice"
         );
     }
     requirements
@@ -391,7 +391,7 @@ fn every_requirement_that_is_cited_is_in_the_list() {
     }
     assert!(
         unknown.is_empty(),
-        "docs/contributing/requirements.md does not have these requirements: correct the number, or describe the requirement there: {unknown:#?}"
+        "tests/requirements.md does not have these requirements: correct the number, or describe the requirement there: {unknown:#?}"
     );
 }
 
@@ -410,11 +410,11 @@ fn every_requirement_has_a_test_or_is_marked_as_not_built() {
     assert!(
         untested.is_empty(),
         "no test has a name that begins with the number of these requirements: write one (`fn e24_…`), or put the line \
-         `{NOT_BUILT}` below their headings in docs/contributing/requirements.md: {untested:?}"
+         `{NOT_BUILT}` below their headings in tests/requirements.md: {untested:?}"
     );
     assert!(
         built.is_empty(),
-        "these requirements have a test now: remove the line `{NOT_BUILT}` below their headings in docs/contributing/requirements.md: {built:?}"
+        "these requirements have a test now: remove the line `{NOT_BUILT}` below their headings in tests/requirements.md: {built:?}"
     );
 }
 
