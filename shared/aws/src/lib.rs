@@ -5,6 +5,9 @@
 //! The status codes of each service are translated into errors in one place.
 //!
 //! Methods that most functions call return a boxed future, because an `async fn` is compiled again in each crate that awaits it.
+//!
+//! A handler gets an `Invocation`, through which it reaches the state, the indexes, the documents of runs, assets and CloudFormation.
+//! `edge` connects it to Lambda, and `store::protocol::drive` carries out the effects that the protocol of the core asks for.
 
 pub mod assets;
 pub mod clients;

@@ -1,5 +1,16 @@
 //! Deploys the commits of the CDK app in `tests/apps/changing` as its team would, and asks the services of the emulator after
 //! each deploy what became of it. `docs/contributing/testing.md` describes the checks.
+//!
+//! The edit `swap-references` exchanges weak and strong references. Other edits add two stacks that only `addDependency` links: a
+//! handler, and its custom resource. With `add-stacks-that-start-early` they also share a value, and with
+//! `add-stacks-that-share-a-parameter` an SSM parameter.
+//!
+//! In an account that only the pipeline deploys to, other services see a change of IAM after six seconds.
+//!
+//! On a terminal, moves get the default answer. So does the question about a loss of data, which is approved at the second attempt.
+//! Other approvals are given at once. A deploy of single stacks may have no question, so its plan is made beforehand.
+//! A commit that renames a stack has a mapping file, and one that removes a stack is deployed with
+//! `--prune`. One process of Node.js synthesizes all commits beforehand, and a script hands them out in the place of `cdk synth`.
 
 mod account;
 mod alarm;

@@ -1,5 +1,8 @@
 //! Runs whole executions of the real functions against AWS in memory, on generated histories of two apps. After each run, the cloud
 //! is checked. `docs/contributing/testing.md` describes it.
+//!
+//! `generate` makes a history, `play` runs it, and `check` judges it. A resource type with a new trait needs a place in
+//! `app/things.rs`, `synthesis/things.rs` and `aws/`.
 
 mod app;
 mod aws;

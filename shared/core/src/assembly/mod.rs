@@ -6,6 +6,10 @@
 //! is needed, the reader returns a [`Selection`]: the stacks in the order in which they are deployed.
 //!
 //! The formats are described by the JSON schemas in the npm package `@aws-cdk/cloud-assembly-schema`.
+//!
+//! `manifest` reads the artifacts, `select` matches names and patterns, and `input` checks the values of an input. `include` and
+//! `macros` expand templates, the latter with `template::macros`. An adoption or a redeploy has no upload, and gets its stacks from
+//! `description`.
 
 pub mod accounts;
 pub mod asset_manifest;

@@ -2,6 +2,20 @@
 //!
 //! This code waits for others, so it is `async`, but it has no runtime and no clock. Everything outside comes from a [`Host`]
 //! and its four [providers](crate::provider). The function `provision` gives it AWS, and the simulation a cloud in memory.
+//!
+//! | topic | here | related modules |
+//! |---|---|---|
+//! | replacing a resource after AWS has refused its update | `apply` | `stack_plan::replacement` |
+//! | rolling back, also properties that the old template does not set | `undo`, `found_values` | `protocol::rollback` |
+//! | calls of a run that has died | `recover` | `protocol::journal`, `protocol::call` |
+//! | cancelling | `give_up` | `run::cancellation` |
+//! | deletes that keep failing | `leftovers` | `stack_plan::leftovers`, `run::plan::held_by_leftovers` |
+//! | Lambda versions and API deployments | `snapshots`, `stages` | `resource_types::snapshots`, `stack_plan::snapshots`, `stack_plan::pins` |
+//! | custom resources that empty others | `companions` | `resource_types::companions`, `stack_plan::companions` |
+//! | using a retained resource again | `take_back` | `stack_plan::restoration`, `stack_plan::retained` |
+//! | resources that stay in an adopted stack | `remains` | `references::remains` |
+//! | masked values | `masked` | `stack_plan::masked`, `secrets::comparison` |
+//! | secret attributes of custom resources | `exposed`, `last_check` | `provider::custom_attributes`, `secrets::attribute_store` |
 
 mod adopt;
 mod apply;

@@ -2,6 +2,9 @@
 //!
 //! Its key is made of its digest, and the record names that digest in the same write as the outputs. So a deploy that is rolled
 //! back or stopped before that write leaves the old revision in force. [`RevisionSource`] reads the revision of a record.
+//!
+//! `history` has an entry for each run that has begun to change a stack. `log` has the summaries of these runs, which outlive their
+//! stacks. `lost` notices a record that was deleted or overwritten, and `restore` brings it back.
 
 pub mod history;
 pub mod log;

@@ -12,6 +12,9 @@
 //! response if it is known already. Otherwise the code ends with the request, and runs again from its
 //! beginning with one more response. So it is a pure function, and a run that died in the middle carries out
 //! the same calls again.
+//!
+//! A request declares whether it may be sent twice (`request`). `errors` translates a failure into a code of Cloud Control, by which
+//! `protocol::call` decides on a retry. `deletes` has the deletes with a final snapshot.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

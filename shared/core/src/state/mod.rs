@@ -1,4 +1,8 @@
 //! The stored documents of a stack: its record, with the migration of older versions, and its lock.
+//!
+//! `record`, `resource_state` and `metadata` declare the fields; `docs/contributing/formats.md` says how to add one. `stack_records`
+//! orders the writes of nested stacks, `conversion` takes over records of the cdkd command line tool, and `lock` decides when the lock
+//! of another run may be taken over.
 
 mod change;
 mod checksum;

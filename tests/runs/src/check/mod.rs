@@ -1,4 +1,43 @@
 //! Checks each run against the cloud, and remembers what the stacks have been given.
+//!
+//! | invariant | fails if |
+//! |---|---|
+//! | `NothingHeldGoes` | a resource has the id of one that is gone, an export is removed while it is imported, or an asset in use is deleted; a resource is deleted while a reader in the same run uses it, or by an expiry while any reader does; a stack is destroyed before one that depends on it, or expires while that exists |
+//! | `NoSecretAtRest` | a secret reaches S3, the response of a function or CloudFormation, or a scrub leaves the tool's secret |
+//! | `Ownership` | a stack changes what is not its own, or acts with another role; a dependency gets another owner, or an app prunes the stack of another |
+//! | `SuccessMeansTheTemplate` | resources, outputs, exports or the proxy stack differ from the template, a function is still being updated, an alias names a version with old values, a stack gets another version without its app, the wrong consumers or readers follow, a prune leaves a stack, a queue is recreated although it could move, or a half-destroyed stack counts as deployed |
+//! | `RolledBackMeansAsBefore` | a stack that is `rolledBack` or `notStarted` publishes other values, or a rollback changes something when it is repeated; after an alarm, the cloud or a stack differs in more than retained resources |
+//! | `FailedDeployIsUndone`, `RollbackReturnsToCompleteDeploy` | the law does not hold, or a rollback deletes an imported queue |
+//! | `GuardsHold` | a run gets around a rule, succeeds or deletes what it has not created although an alarm has gone off, or lets a lasting stack or resource expire; a refused adoption changes CloudFormation |
+//! | `LostRecordIsNoticed` | a deploy or destroy of a stack whose record is lost, or a destroy of its producer, succeeds or changes anything; a restore brings back another record |
+//! | `PlanIsAnUpperBound` | a resource is created, updated or deleted that the saved or the reviewed plan did not name, one is deleted that the dry run did not name, or an option that refuses a change is ignored |
+//! | `DryRunForesees` | an undisturbed run is refused for another reason than the dry run right before it has given, or begins in spite of one |
+//! | `NoNeedlessRefusal` | a run fails, and neither the model nor a fault that the error names explains that; a request for a resource that only has to be repeated is no reason |
+//! | `NoDeadEnd` | there is no way on; at the end, unfinished work blocks both the last app and the one before, or the destroy of all stacks fails or leaves something |
+//!
+//! `past` remembers the picture that each run has left. A plain rollback has to go back to before the last deploy, and no further than
+//! to the last complete one. With `RUN~1`, the picture has to be the one before that run. The incomplete run of an app with another name
+//! counts as complete, because no app undoes the runs of another. A retained queue has to return.
+//!
+//! An update that AWS has reported as failed may have taken effect, and a later undo may return to the values before it.
+//! A second refusal excuses only the resource that it has hit, and a failed delete excuses no old resource. The undo is not checked if
+//! cdkd was denied a write to its own storage or to a proxy stack, unless the run reports `rolledBack`.
+//!
+//! `SameAppChangesNothing` is checked at the end of each history of the lifecycle whose published app deploys, and of each history of
+//! apps whose last deploy succeeds without an import. If that deploy retires an export, the next one has work, so only the upkeep is
+//! checked. `NoDeadEnd` is checked after 40% of the failed runs of an app that was at rest, and at the end of each history.
+//!
+//! The checker tolerates these cases:
+//!
+//! - After `UnknownOutcome`, the simulation does what the page of that error says.
+//! - The properties of an imported resource are not compared with its template. If its first update is undone, properties with text
+//!   values need not return, but then the outcome has to be `failed`.
+//! - A dry run need not foresee a missing approval, because users approve its plan. A run that first finishes the calls of a dead run
+//!   may do more than that plan shows.
+//! - Termination protection may refuse the last destroy.
+//! - A function that a person invokes, such as the garbage collection, may fail if its process dies.
+//! - A stopped run has no result, so what its failed create leaves has to be named only in the documents of the run. Its stale lock
+//!   may stay.
 
 mod alarms;
 mod changes;

@@ -1,4 +1,34 @@
 //! Generates the history of a seed.
+//!
+//! A history of apps has three to five stacks of two apps, of which one may be in a second region. Before each step, their resources and
+//! links are added, changed, moved or removed, or the app is reverted.
+//!
+//! | a stack | may have |
+//! |---|---|
+//! | resources | queues, parameters, layers with assets, secrets, a nested stack, and functions whose versions and aliases have the logical ids of SAM |
+//! | links with values | exports, and outputs that others read with `Fn::GetStackOutput`; both may pass on what they get |
+//! | links by `addDependency` | custom resources whose handlers are in an earlier stack, and a condition on an SSM parameter that an earlier stack writes |
+//! | settings | a macro, a role, tags, termination protection, a proxy stack, a condition on its parameter |
+//!
+//! | a step | may have |
+//! |---|---|
+//! | deploys any stacks, or a saved plan | moves, `recreate`, following, retirement, parameters, tags, roles, proxy stacks, resources to take over, the options that refuse, the input of a terminal, pruning, empty stacks, an expiry, the name of another app, an alarm during or after the apply |
+//! | rolls back, or lets stacks expire | the same rollback once more |
+//! | sets a rule of the installation | a review function that refuses every plan, or those that create a queue |
+//! | redeploys, destroys, adopts or releases stacks | resources to forget or to retain, an approval that nobody gives, the id of another plan; an interrupted adoption may be undone, and must then leave the stacks as they were |
+//! | scrubs, collects garbage, accepts drift, rebuilds the indexes or unlocks | |
+//! | lets CloudFormation deploy a stack or import exports, or lets the cdkd command line tool deploy | a secret in plain text in the tool's record |
+//! | stores all stacks in the format of an early cdkd, without provenance and revisions | |
+//!
+//! A dry run may come before a deploy, a rollback, an adoption or a destroy.
+//!
+//! Requests are refused or throttled, fail before or after their effect, or lose their responses. Functions die, executions are stopped,
+//! and a second run starts beside the first. In a third of the histories, people also cancel deploys, and delete or overwrite records. The
+//! updates of every third function take 400 s, which is longer than an invocation. In a quarter of the histories, runs work in waves of
+//! one or two stacks.
+//!
+//! A history of the lifecycle has two to seven deploys, rollbacks and destroys. Each app has one stack of *things*: resources of the types
+//! in `aws/types.rs`. Between runs they are added, removed, renamed, retyped, moved, changed, switched off, tagged, imported and adopted.
 
 pub mod first;
 pub mod incidents;

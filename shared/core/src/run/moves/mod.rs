@@ -2,6 +2,9 @@
 //!
 //! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. The properties of
 //! other resources then have values, and can be compared in the next round. [`changes`] makes the same moves in the real records.
+//!
+//! The function `resolve` decides, `save-state` writes the records, and `lifecycle::moves` protects the resources in between. `former`
+//! handles renamed stacks.
 
 pub mod changes;
 mod equal;

@@ -3,6 +3,10 @@
 //! [`RunPlanner`] makes that of a deploy, and [`RunPlan::for_destroy`] that of a destroy. [`judge`] returns all that speaks against it.
 //! A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ only in what they do with the verdict. Everything
 //! that people and the review function see is made from [`RunPlan::views`].
+//!
+//! `RunPlan::required_reads` says what `resolve` has to read of other stacks, CloudFormation and alarms. The verdict also has a `Bound`
+//! for each stack: the most that it may do when it is planned again in its turn. `consumers` refuses to delete what is in use, `data`
+//! refuses a loss of data, `guards` has the approvals, and `owners` decides which app owns a stack.
 
 mod alarms;
 mod around;

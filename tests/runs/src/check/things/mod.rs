@@ -1,5 +1,9 @@
 //! Checks the invariants for [things](crate::app::things). No logical id tells which physical resources a thing has, so these checks
 //! compare the [`Ledger`] with the template, the plan, the result and the outputs, as users can.
+//!
+//! A thing may be several physical resources, such as a policy on two roles, and its name may be that of somebody else's resource. Some
+//! handlers also write and delete an entry under a name in their properties, as `AwsCustomResource` does. A refused delete may remove
+//! such an entry later only in a destroy, or in a deploy that names it.
 
 mod bounds;
 mod failures;
