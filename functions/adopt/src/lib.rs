@@ -59,7 +59,7 @@ enum Status {
     Done,
 }
 
-/// See `docs/reference/contracts.md` for payload and response.
+/// See `statemachine/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, stacks } = parse_payload(payload, "adopt")?;
     let response = match action {

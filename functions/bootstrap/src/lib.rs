@@ -2,7 +2,7 @@
 //! Nothing else creates asset storage or a marker (requirement A21).
 //!
 //! The input is `{region?, action?: "create" | "info" | "destroy", assets?, useCdkBootstrapAssets?, assetBucket?,
-//! containerRepo?, blobMounting?, force?, dryRun?, includeStateBucket?}`. `docs/reference/contracts.md` describes the responses.
+//! containerRepo?, blobMounting?, force?, dryRun?, includeStateBucket?}`. `statemachine/contracts.md` describes the responses.
 //!
 //! A create can be repeated: it keeps what exists and adds what is missing. It writes the marker last, so the
 //! next run continues the work of one that died.

@@ -60,7 +60,7 @@ struct ReportedAsset<'a> {
     reason: Reason,
 }
 
-/// See `docs/reference/contracts.md` for payloads and responses.
+/// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = check_fields(&payload, &forms::COLLECT_GARBAGE)?;
     let hint = "give `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": true` to change nothing";

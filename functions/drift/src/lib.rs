@@ -30,7 +30,7 @@ enum Payload {
     Finish { run: Run },
 }
 
-/// See `docs/reference/contracts.md` for payloads and responses.
+/// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "drift")
         .map_err(|error| error.hint("start the state machine `cdkd-drift`, which invokes this function"))?;

@@ -73,7 +73,7 @@ enum Action {
     CleanUp,
 }
 
-/// Returns `{status, deletes, error?, stack}` for `{action, run, stack}`. See `docs/reference/contracts.md`.
+/// Returns `{status, deletes, error?, stack}` for `{action, run, stack}`. See `statemachine/contracts.md`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let hint =
         "`action` is one of recover, createEarly, apply, rollBack, restore, undo, publishProxy, cleanUp";

@@ -46,7 +46,7 @@ struct Payload {
     waited: Option<Run>,
 }
 
-/// See `docs/reference/contracts.md` for payload and response.
+/// See `statemachine/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
 }

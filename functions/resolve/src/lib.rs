@@ -89,7 +89,7 @@ struct DryRunResponse {
     response: ExecutionOutput,
 }
 
-/// See `docs/reference/contracts.md` for payloads and responses.
+/// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let response = with_wave_queue(payload, invocation.clone(), |payload, invocation| {
         Box::pin(step(payload, invocation))

@@ -107,7 +107,7 @@ enum Payload {
     Notify(notify::Payload),
 }
 
-/// See `docs/reference/contracts.md` for payloads and responses.
+/// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     if payload["action"] == "wave" {
         return next_wave(payload, &invocation).await;

@@ -36,7 +36,7 @@ enum Payload {
     Finish { run: Run },
 }
 
-/// See `docs/reference/contracts.md` for payloads and responses.
+/// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "scrub")
         .map_err(|error| error.hint("start the state machine `cdkd-scrub`, which invokes this function"))?;

@@ -1,4 +1,4 @@
-//! Reads the environment variables of a function. No other module does so. `docs/reference/contracts.md` lists them.
+//! Reads the environment variables of a function. No other module does so. `statemachine/contracts.md` lists them.
 
 use std::time::Duration;
 
