@@ -4,10 +4,12 @@ mod state_record;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::fs;
 
 use cdkd_core::provider::{ProviderKind, Subject, choose, schema_of};
 use cdkd_core::{Code, schema, services};
-use cdkd_test_support::workspace::check_generated;
+use cdkd_test_support::workspace::{check_generated, root};
+use serde_json::Value;
 
 use crate::recordings::RECORDED_TYPES;
 
@@ -16,15 +18,51 @@ const GENERATED: &str = "`cargo xtask test generated_page` writes this page from
 #[test]
 fn the_generated_page_of_errors_is_current() {
     let mut page = format!("# Errors\n\n`cdkdctl explain CODE` shows the page of an error. {GENERATED}\n\n");
-    page.push_str("| code | kind | what happened |\n|---|---|---|\n");
+    page.push_str("| code | what happened |\n|---|---|\n");
     for (name, code) in Code::ALL.iter().map(|code| (code.name(), code)).collect::<BTreeMap<_, _>>() {
         let (_, text) = code.page().split_once("## What happened\n\n").unwrap();
         let paragraph = text.split("\n\n").next().unwrap().replace('\n', " ");
         let sentence = paragraph.split(". ").next().unwrap().trim_end_matches(['.', ':']);
-        let kind = format!("{:?}", code.kind()).to_lowercase();
-        writeln!(page, "| [{name}]({name}.md) | {kind} | {sentence}. |").unwrap();
+        writeln!(page, "| [{name}]({name}.md) | {sentence}. |").unwrap();
     }
     check_generated("docs/reference/errors/README.md", &page).unwrap();
+}
+
+#[test]
+fn the_generated_page_of_parameters_is_current() {
+    // Only this section is parsed, because the others have CloudFormation's YAML tags.
+    let template = fs::read_to_string(root().join("infra/template.yaml")).unwrap();
+    let start = template.find("\nParameters:\n").unwrap();
+    let end = template.find("\nConditions:\n").unwrap();
+    let section: Value = serde_saphyr::from_str(&template[start..end]).unwrap();
+
+    let mut page = format!(
+        "# Installation parameters\n\nSet these with `cdkdctl install --parameter NAME=VALUE`. \
+         The defaults are those of the template.\n{GENERATED}\n\n"
+    );
+    page.push_str("| parameter | default | meaning |\n|---|---|---|\n");
+    for (name, parameter) in section["Parameters"].as_object().unwrap() {
+        let default = match &parameter["Default"] {
+            Value::String(text) if !text.is_empty() => format!("`{text}`"),
+            Value::Number(number) => format!("`{number}`"),
+            _ => String::new(),
+        };
+        let meaning = parameter["Description"].as_str().unwrap().replace('<', "&lt;");
+        writeln!(page, "| `{name}` | {default} | {meaning}. |").unwrap();
+    }
+    check_generated("docs/reference/parameters.md", &page).unwrap();
+}
+
+/// mdBook silently leaves out a page that its table of contents does not list.
+#[test]
+fn the_table_of_contents_lists_every_page() {
+    let contents = fs::read_to_string(root().join("docs/SUMMARY.md")).unwrap();
+    for (path, _) in crate::tidy::sources() {
+        let page = path.strip_prefix("docs/").and_then(|page| page.strip_suffix(".md"));
+        if let Some(page) = page.filter(|page| *page != "SUMMARY") {
+            assert!(contents.contains(&format!("]({page}.md)")), "docs/SUMMARY.md does not list {path}");
+        }
+    }
 }
 
 /// Returns the heading under which a type is listed, with its explanation.
@@ -48,7 +86,7 @@ fn way(type_name: &str) -> (&'static str, &'static str) {
         ),
         Ok(ProviderKind::SingleResourceStack | ProviderKind::TemporaryStack) => (
             "In a single-resource stack",
-            "CloudFormation makes each in a [stack of its own](internals/decisions/single-resource-stacks.md).",
+            "CloudFormation deploys each in [its own stack](provisioning.md#single-resource-stacks).",
         ),
         Ok(ProviderKind::CloudControl) => {
             ("Through Cloud Control", "These types need no code of their own in cdkd.")
@@ -65,10 +103,10 @@ const SERVED_TYPES: &str = include_str!("../../infra/local/served-types.txt");
 const TEST_MARKS: &str = "\
 | mark | tested | what that means |
 |---|---|---|
-| (S) | against a service | In tests, Cloud Control changes the resource in an [emulated service](../infra/local/README.md), \
+| (S) | against a service | In tests, Cloud Control changes the resource in an emulated service, \
 and reads it from there. That service is not AWS, and the tests do not deploy every such type or property. |
 | (R) | against a recording | cdkd's code for `Ref`, drift and patches runs, where it applies, on \
-[what a real account has returned](internals/testing.md#checks-against-recordings-of-aws). |
+responses recorded in a real account. |
 | none | by its schema alone | cdkd follows the public schema. If a test deploys the type through Cloud Control, \
 a read only repeats the last request. |
 
@@ -96,7 +134,7 @@ fn the_generated_page_of_resource_types_is_current() {
         ways.entry(way(type_name)).or_default().entry(service).or_default().push(marked);
     }
     let mut page = format!(
-        "# Support by resource type\n\nThis page says which [provider](lifecycle.md) gets a type, and how the type is tested.\n\
+        "# Support by resource type\n\nThis page says which [provider](provisioning.md) handles a type, and how the type is tested.\n\
          A type that is missing here is looked up in the registry of the account.\n{GENERATED}\n\n{TEST_MARKS}"
     );
     for ((heading, explanation), services) in ways {

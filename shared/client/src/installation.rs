@@ -1,4 +1,4 @@
-//! Installs cdkd in an account, upgrades it, and removes it. What people can do by hand (`docs/getting-started/install.md`) is done here
+//! Installs cdkd in an account, upgrades it, and removes it. What people can do by hand (`docs/reference/installation.md`) is done here
 //! with the same calls.
 
 use std::collections::{BTreeMap, BTreeSet};

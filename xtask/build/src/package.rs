@@ -208,7 +208,7 @@ mod tests {
         if read("infra/template.yaml").len() <= 51_200 {
             return;
         }
-        let text = read("docs/getting-started/install.md");
+        let text = read("docs/reference/installation.md");
         let commands: Vec<&str> =
             text.split("$ ").filter(|command| command.contains("/template.yaml \\")).collect();
         assert!(!commands.is_empty(), "no command deploys the template");

@@ -1,4 +1,4 @@
-//! What resource states say about the moves of their resources. `docs/guides/moves.md` describes the steps of a
+//! What resource states say about the moves of their resources. `docs/reference/errors/CannotMove.md` describes the steps of a
 //! move.
 
 use std::fmt;

@@ -206,8 +206,8 @@ mod tests {
 
     #[test]
     fn the_generated_page_for_users_of_cdk_is_current() {
-        let page = std::fs::read_to_string(workspace::root().join("docs/getting-started/coming-from-cdk.md"))
-            .unwrap();
+        let page =
+            std::fs::read_to_string(workspace::root().join("docs/reference/cdk-compatibility.md")).unwrap();
         let head = "| accepted | flags |\n|---|---|\n";
         let code = |names: &str| {
             names.split_whitespace().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
@@ -229,6 +229,6 @@ mod tests {
             COMMANDS.iter().map(|(names, instead)| format!("| {} | {instead} |\n", code(names))).collect();
         let of_cdk = "\n| commands that only CDK has | instead |\n|---|---|\n";
         let page = [prose, head, &accepted, refused, &rows.concat(), of_cdk, &commands.concat()].concat();
-        workspace::check_generated("docs/getting-started/coming-from-cdk.md", &page).unwrap();
+        workspace::check_generated("docs/reference/cdk-compatibility.md", &page).unwrap();
     }
 }
