@@ -21,7 +21,10 @@ fn page(name: &str) -> String {
 
 /// Returns a user with the policy of the role `pipeline`, and the statements that the role `on-call` has besides.
 fn on_call(api: &Api) -> Api {
-    let page = page("pipelines.md").replace("eu-west-1", api.region());
+    let page = ["guides/pipelines.md", "reference/permissions.md"]
+        .map(page)
+        .concat()
+        .replace("eu-west-1", api.region());
     let policy_after = |words: &str| {
         let block = page.split_once(words).unwrap().1.split("```json\n").nth(1).unwrap();
         serde_json::from_str::<Value>(block.split_once("```").unwrap().0).unwrap()
@@ -69,7 +72,7 @@ fn each_command_of_the_page_works_with_the_role_of_the_manual() {
     run("explain Cancelled").shows("What to do");
     assert_eq!(world.deploy(release("Incident", &handler, "good")).word(), "unchanged");
 
-    let page = page("incidents.md");
+    let page = page("guides/incidents.md");
     let named = page.split("cdkdctl ").skip(1).filter_map(|rest| rest.split([' ', '`', '\n']).next());
     assert_eq!(named.map(str::to_owned).collect::<BTreeSet<_>>(), tried.take());
     assert!(page.split_whitespace().count() <= 600);

@@ -77,8 +77,10 @@ fn the_example_for_gitlab_comments_and_deploys_dev_before_prod() {
     });
 }
 
+/// Returns the guide, followed by the pages with its further jobs.
 fn page() -> String {
-    fs::read_to_string(workspace::root().join("docs/guides/pipelines.md")).unwrap()
+    let pages = ["docs/guides/pipelines.md", "docs/guides/previews.md", "docs/reference/gitlab.md"];
+    pages.map(|path| fs::read_to_string(workspace::root().join(path)).unwrap()).concat()
 }
 
 /// Returns the example that begins with a line.

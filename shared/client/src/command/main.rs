@@ -363,11 +363,17 @@ mod tests {
     /// The documents show only commands that exist.
     #[test]
     fn the_commands_in_the_documents_are_valid() {
-        let pages = fs::read_dir(workspace::root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-        let pages = pages.filter(|path| path.is_file()).chain([workspace::root().join("README.md")]);
-        let documents: Vec<String> = pages.map(|path| fs::read_to_string(path).unwrap()).collect();
-        let errors = cdkd_core::Code::ALL.iter().map(|code| code.page());
-        let lines = documents.iter().map(String::as_str).chain(errors).flat_map(str::lines);
+        let mut paths = vec![workspace::root().join("docs"), workspace::root().join("README.md")];
+        let mut documents = Vec::new();
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                documents.push(fs::read_to_string(path).unwrap());
+            }
+        }
+
+        let lines = documents.iter().map(String::as_str).flat_map(str::lines);
         let mut count = 0;
         for line in lines {
             let line = line.trim_start().trim_start_matches("- ").trim_start_matches("$ ");
@@ -381,6 +387,6 @@ mod tests {
             assert!(parsed.is_ok(), "{line}: {}", parsed.err().unwrap());
             count += 1;
         }
-        assert!(count >= 7, "{count} commands were found");
+        assert!(count >= 50, "{count} commands were found");
     }
 }
