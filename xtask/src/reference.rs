@@ -40,15 +40,14 @@ fn the_generated_page_of_parameters_is_current() {
         "# Installation parameters\n\nSet these with `cdkdctl install --parameter NAME=VALUE`. \
          The defaults are those of the template.\n{GENERATED}\n\n"
     );
-    page.push_str("| parameter | default | meaning |\n|---|---|---|\n");
     for (name, parameter) in section["Parameters"].as_object().unwrap() {
         let default = match &parameter["Default"] {
-            Value::String(text) if !text.is_empty() => format!("`{text}`"),
-            Value::Number(number) => format!("`{number}`"),
+            Value::String(text) if !text.is_empty() => format!(" (default `{text}`)"),
+            Value::Number(number) => format!(" (default `{number}`)"),
             _ => String::new(),
         };
         let meaning = parameter["Description"].as_str().unwrap().replace('<', "&lt;");
-        writeln!(page, "| `{name}` | {default} | {meaning}. |").unwrap();
+        writeln!(page, "- **`{name}`**{default}: {meaning}.").unwrap();
     }
     check_generated("docs/reference/parameters.md", &page).unwrap();
 }
