@@ -1,4 +1,4 @@
-# Runs `.ci/run` as the runner's ordinary user. The release workflow calls this one too.
+# Runs the jobs of `.ci/run` in parallel, as the runner's ordinary user. The release workflow calls this one too.
 name: ci
 
 on:
@@ -12,11 +12,17 @@ permissions:
 
 jobs:
   check:
+    name: ${{ matrix.job }}
+    strategy:
+      fail-fast: false
+      matrix:
+        job: [lint, docs, quick, rest, demo, data]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
       # Only root can install these, so `.ci/run` would leave out their checks. The runner has Chromium.
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends podman runc busybox-static
+      - if: matrix.job == 'rest'
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends podman runc busybox-static
       - uses: mamba-org/setup-micromamba@v2
-      - run: test "$(id -u)" != 0 && .ci/run
+      - run: test "$(id -u)" != 0 && .ci/run ${{ matrix.job }}
