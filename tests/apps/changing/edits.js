@@ -98,6 +98,10 @@ module.exports = {
   "change-all-outbound": swap("allOutbound", true, undefined, (state) => state.groups),
 
   // Data and messages
+  "add-work-group": on("workGroup"),
+  "remove-work-group": off("workGroup"),
+  "add-nested-export": on("nestedExport"),
+  "remove-nested-export": off("nestedExport"),
   "add-index": on("index"),
   "remove-index": off("index"),
   "change-expiry": swap("expiry", true, undefined),

@@ -246,6 +246,12 @@ class Shop extends cdk.Stage {
       parameterName: `/shop/${this.stageName}/setting`,
       stringValue: `${state.setting}`,
     });
+    // The name of the export is known only once the parent has created the function.
+    if (state.nestedExport) new cdk.CfnOutput(nested, "Release", { value: "1", exportName: `${worker.functionName}:Release` });
+    // Its delete needs the template.
+    if (state.workGroup) {
+      new cdk.aws_athena.CfnWorkGroup(stack, "Queries", { name: `${stack.stackName}-queries`, recursiveDeleteOption: true });
+    }
     if (state.alarm) worker.metricErrors().createAlarm(nested, "WorkerFails", { threshold: 1, evaluationPeriods: 1 });
     if (state.sam) {
       new cdk.aws_sam.CfnFunction(state.samIn === "nested" ? nested : stack, "Report", {
