@@ -9,7 +9,7 @@ use super::Report;
 use super::ledger::Ledger;
 use super::template::{is_as, resources, wanted};
 use crate::aws::cloud::text;
-use crate::aws::types::{KEY_ALIAS, ROLE, ROLE_POLICY, TABLE, id_of, identifier_in};
+use crate::aws::types::{GROUP, KEY_ALIAS, ROLE, ROLE_POLICY, TABLE, id_of, identifier_in};
 use crate::run::Run;
 
 impl Ledger {
@@ -66,9 +66,11 @@ impl Ledger {
     /// Returns the things that a stack has left in AWS, and whose names its template gives to retained resources again. Their parts
     /// come back with them.
     fn returning(&self, report: &Report) -> Vec<String> {
-        // The run has no outputs yet, so a reference may stand for any role that the stack has.
-        let roles = self.owned_by(report.stack).into_iter().filter(|id| self.entries[*id].type_name == ROLE);
-        let references: Vec<Value> = roles.map(|id| json!(identifier_in(id))).chain([Value::Null]).collect();
+        // The run has no outputs yet, so a reference may stand for any role or log group that the stack has.
+        let is_parent = |id: &&String| [ROLE, GROUP].contains(&self.entries[*id].type_name.as_str());
+        let parents = self.owned_by(report.stack).into_iter().filter(is_parent);
+        let references: Vec<Value> =
+            parents.map(|id| json!(identifier_in(id))).chain([Value::Null]).collect();
 
         let mut wanted_again = Vec::new();
         let retained =
