@@ -41,6 +41,7 @@ pub enum ThingKind {
     Parameter,
     InStack,
     Keyed,
+    Namespace,
 }
 
 /// A resource, as numbers from which each type takes what it needs.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::cloud::{Actor, Cloud, Operation, Refusal, text};
 use super::faults::{Failing, FaultTiming, MESSAGE};
 use super::services::denial;
-use super::types::{CHECK, FILTER, INVALID, ROLE, ROLE_POLICY, id_of, identifier_in, schema_of};
+use super::types::{CHECK, FILTER, INVALID, NAMESPACE, ROLE, ROLE_POLICY, id_of, identifier_in, schema_of};
 
 pub struct Call<'c> {
     pub operation: Operation,
@@ -65,6 +65,7 @@ fn carry_out(cloud: &mut Cloud, actor: &Actor, call: &Call<'_>, is_partial: bool
     match operation {
         Operation::Create => return create(cloud, actor, type_name, document.clone(), is_partial),
         Operation::Update => update(cloud, actor, &id, document, is_partial)?,
+        Operation::Delete if *type_name == NAMESPACE => panic!("{id} is deleted without its last snapshot"),
         Operation::Delete if is_partial => set_policies(cloud, actor, &id, &Value::Null)?,
         Operation::Delete => cloud.delete(actor, &id)?,
     }

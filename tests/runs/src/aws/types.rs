@@ -32,6 +32,10 @@ pub const FILTER: &str = "AWS::Logs::MetricFilter";
 pub const STREAM: &str = "AWS::Logs::LogStream";
 /// A generated id without marks.
 pub const CHECK: &str = "AWS::Route53::HealthCheck";
+/// A delete that needs its template.
+pub const NAMESPACE: &str = "AWS::RedshiftServerless::Namespace";
+/// The write-only property by which a namespace asks for a snapshot before its delete.
+pub const LAST_SNAPSHOT: &str = "FinalSnapshotName";
 /// A single-resource stack.
 pub const IN_STACK: &str = "AWS::WAF::IPSet";
 /// A handler that replaces its resource when `Key` changes.

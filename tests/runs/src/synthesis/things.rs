@@ -75,6 +75,7 @@ const fn type_name(kind: ThingKind) -> &'static str {
         ThingKind::Parameter => PARAMETER,
         ThingKind::InStack => types::IN_STACK,
         ThingKind::Keyed => types::KEYED,
+        ThingKind::Namespace => types::NAMESPACE,
     }
 }
 
@@ -157,6 +158,9 @@ fn properties(things: &Things, thing: &Thing) -> Value {
         ThingKind::Stream => {
             json!({ "LogStreamName": own_name, "LogGroupName": reference(things, &[Group], parent) })
         }
+        ThingKind::Namespace => json!({
+            "NamespaceName": name, "AdminUsername": setting, types::LAST_SNAPSHOT: "last", "Tags": tags,
+        }),
         Check => json!({ "HealthCheckConfig": { "Type": fixed, "ResourcePath": setting } }),
         ThingKind::Parameter => json!({
             "Name": own_name, "Type": "String", PARAMETER_MARK.0: PARAMETER_MARK.1,

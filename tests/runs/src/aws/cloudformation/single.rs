@@ -13,7 +13,9 @@ use crate::aws::cloud::{Actor, Cloud, text};
 use crate::aws::faults::{MESSAGE, failure};
 use crate::aws::http::Form;
 use crate::aws::services::unknown;
-use crate::aws::types::{IN_STACK, INVALID, id_of, identifier_in, schema_of, set_tags, tags};
+use crate::aws::types::{
+    IN_STACK, INVALID, LAST_SNAPSHOT, NAMESPACE, id_of, identifier_in, schema_of, set_tags, tags,
+};
 use crate::aws::{ACCOUNT, Account, REGION};
 use crate::runtime;
 
@@ -112,7 +114,10 @@ impl Stack {
                 "UPDATE_COMPLETE"
             }
             (_, None) => {
-                if old["DeletionPolicy"] != "Retain" {
+                let has_resource = !["REVIEW_IN_PROGRESS", "IMPORT_ROLLBACK_COMPLETE"].contains(&self.status);
+                if old["DeletionPolicy"] != "Retain" && has_resource {
+                    let lacks_option = old["Type"] == NAMESPACE && old["Properties"][LAST_SNAPSHOT].is_null();
+                    assert!(!lacks_option, "{own} is deleted without its last snapshot");
                     let _ = cloud.delete(actor, &own);
                 }
                 return ("DELETE_COMPLETE", String::new());
