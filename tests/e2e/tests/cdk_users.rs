@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use cdkd_e2e::{App, QUEUE, Stack, producer, setting, world};
+use cdkd_e2e::{App, QUEUE, Stack, consumer, producer, producer_of, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -91,6 +91,20 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     run("destroy * -f").shows("UsualTop us-east-1: destroyed");
     assert_eq!((world.queues("UsualTop"), world.held("Dev-Api").as_str()), (0, "usual-text"));
     run("destroy Dev/* -f").shows("Dev-Api us-east-1: destroyed");
+}
+
+#[test]
+fn a_producer_that_joins_for_a_missing_export_loses_no_data() {
+    let world = world();
+    let jobs = json!({ "Jobs": { "Type": QUEUE } });
+    world.deploy(producer_of("JoinedData", &[], &json!({ "VisibilityTimeout": 30 }), &jobs));
+    let app = App::from([producer("JoinedData", &["joined-x"]), consumer("JoinedApi", &["joined-x"])]);
+    let app = folder(&world, "joined", &app);
+
+    for word in ["JoinedApi", "!JoinedData"] {
+        run(world.aws.api(), &["deploy", text(&app), word]).refuses("DataLossRefused");
+    }
+    assert_eq!(world.queues("JoinedData"), 2);
 }
 
 #[test]

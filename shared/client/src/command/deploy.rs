@@ -151,7 +151,12 @@ impl Deploy {
             Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         }
         if !self.has_run.get() {
-            Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
+            let may_add_producer =
+                Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
+            // Nobody has asked for the pending edits of that stack.
+            if may_add_producer && !approver.asks(terminal) {
+                request.input.options.on_data_loss = OnDataLoss::Refuse;
+            }
         }
 
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;

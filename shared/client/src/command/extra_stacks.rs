@@ -12,10 +12,12 @@ use crate::terminal::Terminal;
 /// How many stacks a warning names.
 const LISTED: usize = 10;
 
+/// Returns whether a producer may join the run because its export is missing.
+///
 /// What is wrong with the request or the assembly is left to the run.
-pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) {
-    let Some(app) = &request.app else { return };
-    let Ok(selected) = selection(&request.input, &request.client) else { return };
+pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) -> bool {
+    let Some(app) = &request.app else { return false };
+    let Ok(selected) = selection(&request.input, &request.client) else { return false };
 
     let inspect = |assembly: &Assembly, documents: Documents<'_>| {
         let taken = chosen(assembly, &selected, documents);
@@ -32,13 +34,16 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
         if may_grow { expected_exports(selected.clone(), documents) } else { Vec::new() }
     };
 
+    let mut may_add_producer = false;
     for AppExport { producer, name } in app.inspect(request.zip(), inspect).unwrap_or_default() {
         if !request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some()) {
             terminal.warn(&format!(
                 "unless the export `{name}` exists elsewhere, this also deploys {producer}, which `cdk deploy` would leave alone"
             ));
+            may_add_producer = true;
         }
     }
+    may_add_producer
 }
 
 /// Returns the stacks that CDK deploys, and those that are named by their names in AWS.
