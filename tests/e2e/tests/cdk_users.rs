@@ -125,6 +125,20 @@ fn a_zip_is_planned_and_a_resource_is_imported() {
 }
 
 #[test]
+fn the_settings_of_the_current_folder_count_for_the_assembly_of_another_app() {
+    let world = world();
+    let assembly = folder(&world, "monorepo/infra/cdk.out", &producer("Monorepo", &[]).into());
+    fs::write(assembly.with_file_name("cdk.json"), r#"{"appName": "infra"}"#).unwrap();
+    let root = world.aws.folder().join("monorepo");
+    fs::write(root.join("cdk.json"), r#"{"region": "eu-west-1"}"#).unwrap();
+
+    let mut command = world.aws.api().cdkdctl().unwrap();
+    command.current_dir(&root).args(["deploy", "--app", "infra/cdk.out", "--print"]);
+    let printed = Said::of(&mut command).shows(r#""region":"eu-west-1""#);
+    assert!(printed.contains(r#""appName":"infra""#), "{printed}");
+}
+
+#[test]
 fn stacks_are_deployed_one_by_one_if_the_input_says_so() {
     let world = world();
     let app = App::from(["SingleA", "SingleB", "SingleC"].map(|name| producer(name, &[])));

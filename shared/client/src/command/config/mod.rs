@@ -23,6 +23,7 @@ pub use self::origin::Origin;
 use self::origin::Setting;
 use crate::app::{App, AppOptions};
 use crate::app_argument::{self, AppArgument};
+use crate::app_folder::is_app;
 use crate::settings::{Settings, variable};
 use crate::{Arguments, Command, help};
 
@@ -177,6 +178,11 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
         None => Settings::of(argument.path.as_deref().unwrap_or(Path::new(".")))?,
     };
 
+    // CDK reads the `cdk.json` of the current folder, also if `--app` names the assembly of another app.
+    let here = Path::new(".");
+    if argument.path.is_none() && so_far.config.app_options.app.is_some() && is_app(here) {
+        added.extend(origin::of_keys(command, &Settings::of(here)?)?);
+    }
     added.extend(origin::of_keys(command, &settings)?);
     added.extend(origin::of_amazon_variables(variable));
     add_all(&mut line, &added)?;
