@@ -149,6 +149,19 @@ fn stacks_are_deployed_one_by_one_if_the_input_says_so() {
 }
 
 #[test]
+fn all_names_the_stacks_of_other_accounts_that_it_leaves_out() {
+    let world = world();
+    let far = producer("AllFar", &[]).environment("aws://999999999999/us-east-1");
+    let app = folder(&world, "all-accounts", &App::from([producer("AllNear", &[]), far]));
+
+    for (command, result) in [("deploy", "deployed"), ("destroy", "destroyed")] {
+        let said = run(world.aws.api(), &[command, "--all", "--yes", "--app", text(&app)]);
+        assert!(said.progress.contains("`AllFar` belongs to account 999999999999"), "{}", said.progress);
+        said.shows(result);
+    }
+}
+
+#[test]
 fn flags_and_settings_reach_the_input_also_for_a_synthesized_app() {
     let world = world();
     let api = world.aws.api();

@@ -237,7 +237,7 @@ impl StackSelection {
         if !input.options.publish_only {
             input.commit = commit;
         }
-        input.stacks = self.stacks(&app, zip.as_deref(), &client)?;
+        input.stacks = self.stacks(&app, zip.as_deref(), &client, terminal)?;
         input.region.clone_from(&config.region);
         input.options.exclusively = self.exclusively;
 
@@ -262,9 +262,16 @@ impl StackSelection {
     }
 
     /// Returns the names for the input of the run.
-    fn stacks(&self, app: &App, zip: Option<&[u8]>, client: &Client) -> Result<Vec<String>> {
+    fn stacks(
+        &self,
+        app: &App,
+        zip: Option<&[u8]>,
+        client: &Client,
+        terminal: &Terminal,
+    ) -> Result<Vec<String>> {
         let names = app.inspect(zip, |assembly, _| {
-            let words = if self.all { top_level(app, assembly, client)? } else { app.stacks.clone() };
+            let words =
+                if self.all { top_level(app, assembly, client, terminal)? } else { app.stacks.clone() };
             patterns::for_input(assembly, &words, &client.account)
         });
         match names {

@@ -84,7 +84,13 @@ fn environment_of_cdk(environment: &Environment) -> Value {
 }
 
 /// Returns the construct paths of the stacks that `--all` stands for. As in the CDK command line tool, stages are left out.
-pub fn top_level(app: &App, assembly: &Assembly, client: &Client) -> Result<Vec<String>> {
+/// Warns of the stacks of other accounts, which that tool would take too.
+pub fn top_level(
+    app: &App,
+    assembly: &Assembly,
+    client: &Client,
+    terminal: &Terminal,
+) -> Result<Vec<String>> {
     if app.is_whole_stage {
         return Ok(app.stacks.clone());
     }
@@ -92,11 +98,17 @@ pub fn top_level(app: &App, assembly: &Assembly, client: &Client) -> Result<Vec<
         return Err(Error::of(Code::InvalidInput, "`--all` cannot be used with names of stacks")
             .hint("leave one of them out"));
     }
-    let stacks = assembly
-        .stacks
-        .iter()
-        .filter(|stack| stack.folder.is_empty() && is_in_account(stack, &client.account));
-    let paths: Vec<String> = stacks.map(|stack| stack.artifact.display_name.clone()).collect();
+
+    let mut paths = Vec::new();
+    for stack in assembly.stacks.iter().filter(|stack| stack.folder.is_empty()) {
+        let path = &stack.artifact.display_name;
+        if is_in_account(stack, &client.account) {
+            paths.push(path.clone());
+        } else {
+            let account = stack.artifact.environment.account.as_deref().unwrap_or_default();
+            terminal.warn(&format!("`{path}` belongs to account {account}, so it is left out of `--all`"));
+        }
+    }
     if paths.is_empty() {
         let message = format!("the app has no stack for account {} outside of stages", client.account);
         return Err(Error::of(Code::StackNotFound, message)

@@ -86,8 +86,11 @@ impl Deployed<'_> {
             Err(error) => return self.without_app().await.ok_or_else(|| needs_no_app(error)),
         };
 
-        let words =
-            if all { top_level(&app, &assembly, self.client)? } else { named_or_only(&app, &assembly)? };
+        let words = if all {
+            top_level(&app, &assembly, self.client, self.terminal)?
+        } else {
+            named_or_only(&app, &assembly)?
+        };
         let Meaning { in_app: mut stacks, others } = self.meaning(&assembly, &words, Wildcards::OnlyPaths)?;
         if let Some(word) = others.iter().find(|word| !is_plain(word)) {
             return Err(needs_no_app(stack_not_found(&assembly, word).into()));
