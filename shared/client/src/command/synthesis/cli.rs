@@ -40,6 +40,10 @@ impl CliCommand {
         {
             arguments.extend(variable(name).map(|_| flag));
         }
+        // These commands of the CLI fail unless the tags are a list, and only a repeated flag makes one.
+        if variable("CDK_TAGS").is_some() {
+            arguments.extend(["--tags=", "--tags="]);
+        }
         arguments
     }
 
