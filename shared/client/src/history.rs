@@ -93,9 +93,20 @@ impl Client {
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
     pub async fn before_last_deploy(&self, stacks: NamedStacks) -> Result<String> {
+        self.before(LastDeploy { deployer: Deployer::AppOfStacks, stacks }).await
+    }
+
+    /// Does the same as [`Client::before_last_deploy`], among the deploys of the app with this name.
+    ///
+    /// # Errors
+    /// Fails as [`Client::before_last_deploy`].
+    pub async fn before_last_deploy_of_app(&self, name: &str, stacks: NamedStacks) -> Result<String> {
+        self.before(LastDeploy { deployer: Deployer::App(name.to_owned()), stacks }).await
+    }
+
+    async fn before(&self, search: LastDeploy) -> Result<String> {
         let storage = &self.state_storage().await?;
         let log = self.log(storage).await?;
-        let search = LastDeploy { deployer: Deployer::AppOfStacks, stacks };
         let attempts = Box::pin(search.find(&log, &StoredLog { client: self, storage })).await?;
         Ok(attempts.first().point(true).name())
     }

@@ -113,6 +113,20 @@ fn a_rollback_keeps_to_the_app_in_its_folder() {
 }
 
 #[test]
+fn a_rollback_in_a_preview_leaves_production_of_the_same_name_alone() {
+    let world = world();
+    for value in ["one", "two"] {
+        world.deploy_with(plain("TwinMain", value), json!({ "appName": "twin" })).output();
+    }
+
+    let preview = folder(&world, "twin-preview", &plain("TwinPreview", "x").into());
+    std::fs::write(preview.join("cdk.json"), r#"{ "app": ".", "appName": "twin" }"#).unwrap();
+    Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&preview).arg("rollback"))
+        .refuses("has no stack of the app in this folder");
+    assert_eq!(world.held("TwinMain"), "two");
+}
+
+#[test]
 fn data_does_not_move_out_of_its_protection_unasked() {
     let world = World::start(Options::default().parameter("NamedDataLossStacks", "Guarded"));
     let app = |guarded: Value, open: Value| {

@@ -166,6 +166,12 @@ impl Rollback {
                 input.rollback_to = Some(self.target_of_app(deployed).await?);
             } else if self.stacks.is_empty() {
                 input.region.clone_from(&config.region);
+                if let Some(name) = &input.app_name
+                    && has_app
+                    && self.to.is_none()
+                {
+                    Box::pin(check_last_deploy_is_of_app(name, deployed)).await?;
+                }
             }
 
             GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
@@ -204,6 +210,24 @@ impl Rollback {
         terminal.print(&show::result(&ended, config.json, terminal));
         Ok(())
     }
+}
+
+/// Refuses to undo the last deploy under a name if it has no stack of the app. A variable may have turned the app into a preview.
+async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Result<()> {
+    let Deployed { client, config, .. } = deployed;
+    // A rollback has to work without the source code.
+    let Ok((_, assembly)) = deployed.app()? else { return Ok(()) };
+    let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+
+    let region = config.region.as_deref().map(str::parse).transpose()?;
+    let last = client.before_last_deploy_of_app(name, NamedStacks { patterns: Vec::new(), region }).await?;
+    if client.stacks_of_deploy(&last).await?.iter().any(|key| keys.contains_key(key)) {
+        return Ok(());
+    }
+
+    let message = format!("the last deploy of `{name}` has no stack of the app in this folder");
+    Err(Error::of(Code::CannotRollBack, message)
+        .hint(format!("name the stacks, or add `--app-name {name}` to undo that deploy")))
 }
 
 /// Says how to go on if the stacks of a deploy do not fit together, as after a deploy of which only some stacks have succeeded.
