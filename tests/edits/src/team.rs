@@ -181,10 +181,13 @@ impl Team {
         let release: Vec<&str> =
             ["release", "--yes"].into_iter().chain(stacks.iter().map(String::as_str)).collect();
 
-        // The first release has to create the deployment to the bucket again. From then on, that remains with CloudFormation.
+        // The first release has to create the deployment to one bucket and the notifications of another again. From then on, these
+        // remain with CloudFormation.
         if let Err(refusal) = self.account.run(&release) {
             let hints = refusal.split("`--recreate ").skip(1).filter_map(|rest| rest.split('`').next());
-            let accepted = hints.filter(|path| path.contains("Pages")).flat_map(|path| ["--recreate", path]);
+            let accepted = hints
+                .filter(|path| path.contains("Pages") || path.ends_with("/Notifications"))
+                .flat_map(|path| ["--recreate", path]);
             self.account.run(&release.iter().copied().chain(accepted).collect::<Vec<_>>())?;
         }
         self.account.run(&["adopt", "--yes"])?;
@@ -201,7 +204,8 @@ impl Team {
 
         // Custom resources remain with CloudFormation, in the stacks that it had under the names of the app's.
         let has_remains = |id: &Id, _: &mut _| {
-            let has_handlers = id.name.ends_with("-Web") || id.name.ends_with("-Setup");
+            let has_handlers =
+                ["-Data", "-Setup", "-Storage", "-Web"].iter().any(|end| id.name.ends_with(end));
             id.r#type == "AWS::CloudFormation::Stack" && has_handlers && stacks.contains(&id.name)
         };
         self.account.ignored.extend(after.picture.resources.extract_if(.., has_remains).map(|(id, _)| id));

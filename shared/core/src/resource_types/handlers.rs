@@ -39,6 +39,7 @@ const OTHERS_OF_CDK: &[&str] = &[
     "Custom::DeleteExistingRecordSet",
     "Custom::DynamoDBReplica",
     "Custom::GluePartitionIndex",
+    // `aws-s3/notifications-resource-handler`: on its own bucket, it removes the notifications that other stacks have added.
     "Custom::S3BucketNotifications",
     "Custom::S3ObjectCopy",
 ];
@@ -81,11 +82,7 @@ pub enum SecondCreate {
 }
 
 pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
-    // `aws-s3/notifications-resource-handler` sets the whole configuration of its own bucket, but adds to that of another.
-    let sets_all_notifications = type_name == "Custom::S3BucketNotifications"
-        && properties["Managed"] != false
-        && properties["Managed"] != "false";
-    if HARMLESS.contains(&type_name) || sets_all_notifications {
+    if HARMLESS.contains(&type_name) {
         return SecondCreate::Harmless;
     }
 
@@ -160,7 +157,7 @@ mod tests {
             ("Custom::AWS", json!({ "Create": "{" }), Harmful),
             ("Custom::AWS", calling("getRandomPassword"), Harmful),
             ("Custom::Seed", calling("putItem"), Harmful),
-            ("Custom::S3BucketNotifications", json!({ "Managed": true }), Harmless),
+            ("Custom::S3BucketNotifications", json!({ "Managed": true }), Harmful),
             ("Custom::S3BucketNotifications", json!({ "Managed": false }), Harmful),
             ("Custom::AWSCDK-EKS-KubernetesResource", json!({}), Harmful),
             ("Custom::Trigger", json!({ "HandlerArn": "f" }), Harmful),
