@@ -114,6 +114,30 @@ fn what_an_adoption_has_hidden_works_in_a_key_in_a_rule_and_in_the_file_of_outpu
 }
 
 #[test]
+fn an_address_that_gets_a_password_in_an_update_is_hidden() {
+    let world = world();
+    let name = "RemainsGetsPassword";
+    let password = "Zq8vLw3nRt5x";
+    let handler = Handler::new(&world, "remains-gets-password", move |event| {
+        let login = if event["RequestType"] == "Create" { String::new() } else { format!("app:{password}@") };
+        let data = json!({ "Url": format!("postgres://{login}db.example.com/shop") });
+        Some(success(event, "database", &json!({ "NoEcho": true, "Data": data })))
+    });
+    let token = relay(&world, name, &handler);
+    let mut resources = json!({
+        "Database": { "Type": "Custom::Database", "Properties": { "ServiceToken": token } },
+        "Used": setting(&attribute("Database", "Url")),
+    });
+    create(&world, name, &json!({ "Resources": resources }));
+    take_over(&world, name);
+
+    resources["Database"]["Properties"]["User"] = json!("app");
+    world.deploy(Stack::with(name, &resources));
+    assert_eq!(value(&world, name, "Used"), format!("postgres://app:{password}@db.example.com/shop"));
+    assert_eq!(world.find(password), [""; 0]);
+}
+
+#[test]
 fn a_change_passes_through_a_chain_of_remaining_resources() {
     let world = world();
     let name = "RemainsChained";

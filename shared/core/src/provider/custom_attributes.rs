@@ -11,7 +11,7 @@ use crate::schema;
 use crate::secrets::attribute_store::{
     self, AttributeStore, KeptResponse, is_kept_on_suspicion, is_no_credential, named_in,
 };
-use crate::secrets::chance::names_credential;
+use crate::secrets::chance::{is_address, names_credential};
 use crate::secrets::redactor::Redactor;
 use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::state::ResourceState;
@@ -155,6 +155,9 @@ impl ResourceState {
         let recorded = self.stored_attributes().and_then(|attributes| attributes.get(name));
         let texts = || recorded.into_iter().flat_map(json::strings);
 
+        // An address or an empty text is on record for its form alone. The next value may have a password.
+        let has_harmless_form = texts().all(|text| text.is_empty() || is_address(text));
+
         let visibility = match recorded {
             Some(value) if is_hidden(value) => Visibility::Secret,
             _ if is_credential(self.properties(), name, self.stored_attributes().unwrap_or(&Value::Null))
@@ -162,6 +165,7 @@ impl ResourceState {
             {
                 Visibility::Secret
             }
+            Some(_) if has_harmless_form => Visibility::IfVisible,
             Some(_) if texts().all(|text| named_in(text).is_none()) && self.stack().is_some() => {
                 Visibility::Plain
             }
