@@ -111,6 +111,28 @@ fn a_no_echo_value_comes_back_after_a_failed_deploy_whose_error_is_shown() {
 }
 
 #[test]
+fn a_value_stays_hidden_if_only_the_first_response_has_no_echo() {
+    let world = world();
+    let name = "NoEchoAtCreate";
+    let plain = "said-twice-Jm4";
+    let handler = Handler::new(&world, "no-echo-at-create", move |event| {
+        let is_create = event["RequestType"] == "Create";
+        Some(success(event, "twice", &json!({ "NoEcho": is_create, "Data": { "Value": plain } })))
+    });
+    let mut resources = json!({
+        "Thing": { "Type": "Custom::Thing", "Properties": { "ServiceToken": handler.token } },
+        "Used": setting(&attribute("Thing", "Value")),
+    });
+
+    for round in 0..3 {
+        resources["Thing"]["Properties"]["Round"] = json!(round);
+        world.deploy(Stack::with(name, &resources));
+        assert_eq!(value(&world, name, "Used"), plain);
+        assert_eq!(world.find(plain), [""; 0]);
+    }
+}
+
+#[test]
 fn a_password_that_a_handler_repeats_from_its_environment_is_never_stored() {
     let world = world();
     let name = "RepeatsEnvironment";

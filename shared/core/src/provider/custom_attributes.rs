@@ -91,11 +91,12 @@ impl Response<'_> {
         });
         let mut concealed = store.conceal_secrets(&concealed, redactor);
 
-        // A secret that the handler has repeated before may not have been read this time.
+        // A secret that the handler has repeated before may not have been read this time, and a handler may set `NoEcho` only once.
         let earlier = self.state.stored_attributes().unwrap_or(&Value::Null);
+        let had_no_echo = |value: &Value| value == MASK && self.state.attribute_store().is_some();
         edit_texts("", &mut concealed, &mut |name, text| {
             let was_hidden = schema::attribute("", earlier, name)
-                .is_some_and(|value| value.is_string() && is_hidden(value));
+                .is_some_and(|value| had_no_echo(value) || value.is_string() && is_hidden(value));
             if was_hidden && !self.is_in_name(name) && named_in(text).is_none() {
                 *text = store.conceal_credential(text, &self.delimiters(name));
             }
