@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cdkd_e2e::{Handler, Stack, World, setting, success, world, world_of_cloud_control};
 use cdkd_test_support::Query;
@@ -70,6 +72,33 @@ fn a_remaining_resource_is_updated_undone_replaced_and_deleted_with_one_create()
 
     world.destroy(name);
     assert_eq!(handler.take(), ["Delete two"]);
+}
+
+#[test]
+fn a_remaining_resource_is_updated_after_its_handler_has_also_failed_in_the_rollback() {
+    let world = world();
+    let name = "RemainsBroken";
+    let is_broken = Arc::new(AtomicBool::new(false));
+    let fails = Arc::clone(&is_broken);
+    let handler = Handler::new(&world, "remains-broken", move |event| {
+        let status = if fails.load(Ordering::Relaxed) { "FAILED" } else { "SUCCESS" };
+        let data = json!({ "Size": event["ResourceProperties"]["Size"] });
+        Some(success(event, "thing", &json!({ "Status": status, "Reason": "broken", "Data": data })))
+    });
+    let token = relay(&world, name, &handler);
+    let template = |size: &str| {
+        let thing = json!({ "Type": "Custom::Thing", "Properties": { "ServiceToken": token, "Size": size } });
+        json!({ "Resources": { "Thing": thing, "Used": setting(&attribute("Thing", "Size")) } })
+    };
+    create(&world, name, &template("1"));
+    take_over(&world, name);
+
+    is_broken.store(true, Ordering::Relaxed);
+    world.try_deploy(Stack::new(name, &template("2"))).refused("ProvisioningFailed");
+
+    is_broken.store(false, Ordering::Relaxed);
+    world.deploy(Stack::new(name, &template("2")));
+    assert_eq!(value(&world, name, "Used"), "2");
 }
 
 #[test]

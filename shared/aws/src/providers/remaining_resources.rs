@@ -49,6 +49,10 @@ impl Found {
         self.description["StackStatus"].as_str().is_some_and(|status| status.ends_with("_IN_PROGRESS"))
     }
 
+    fn has_failed_rollback(&self) -> bool {
+        self.description["StackStatus"] == "UPDATE_ROLLBACK_FAILED"
+    }
+
     fn is_empty(&self) -> bool {
         proxy::is_proxy(&self.template)
             && self.remains.is_empty()
@@ -252,7 +256,7 @@ impl RemainingResource<'_> {
         }
     }
 
-    /// Does the same as [`Self::wait`], and refuses a stack that cdkd may not change.
+    /// Does the same as [`Self::wait`], refuses a stack that cdkd may not change, and continues a rollback that has failed.
     async fn wait_for_proxy(&self) -> ProviderResult<Option<Found>> {
         let prefix = self.stacks.invocation.settings.prefix.as_str();
         let is_own =
@@ -262,8 +266,27 @@ impl RemainingResource<'_> {
                 let message = "the stack has other resources too; finish its adoption or its release first";
                 self.refuse(400, "DeployedByCloudFormation", message)
             }
+            Some(found) if found.has_failed_rollback() => self.continue_rollback().await,
             found => Ok(found),
         }
+    }
+
+    /// A broken handler fails for the earlier properties too. CloudFormation then refuses all updates until the rollback has succeeded.
+    async fn continue_rollback(&self) -> ProviderResult<Option<Found>> {
+        self.driver().continue_rollback().await.map_err(|failure| refused(&failure, &self.doing()))?;
+
+        let found = self.wait().await?;
+        if !found.as_ref().is_some_and(Found::has_failed_rollback) {
+            return Ok(found);
+        }
+
+        let stack = self.address.stack;
+        let region = &self.stacks.key.region;
+        let message = format!(
+            "CloudFormation cannot roll back the last update; if the cause in the events of the stack cannot be corrected, run \
+             `aws cloudformation continue-update-rollback --stack-name {stack} --region {region} --resources-to-skip LOGICAL_ID`"
+        );
+        self.refuse(400, "InvalidRequest", &message)
     }
 
     /// Waits until CloudFormation does nothing to the stack.
