@@ -310,6 +310,27 @@ fn a_nested_stack_names_an_export_after_a_resource_of_its_parent() {
 }
 
 #[test]
+fn an_export_that_is_named_after_a_new_resource_cannot_take_the_name_of_another_stack() {
+    let world = world();
+    world.deploy(producer("LateOwner", &["late-taken"]));
+    let arn = world.exported("LateOwner", "late-taken");
+
+    let model = json!({
+        "Parameters": { "Api": { "Type": "String" } }, "Resources": { "Q": { "Type": QUEUE } },
+        "Outputs": { "Url": { "Value": { "Ref": "Q" }, "Export": { "Name": { "Ref": "Api" } } } },
+    });
+    let resources = json!({
+        "Model": nested("model.json", &json!({ "Api": { "Fn::GetAtt": ["Api", "QueueName"] } })),
+        "Api": { "Type": QUEUE, "Properties": { "QueueName": "late-taken" } },
+    });
+    let app = App::from(Stack::with("LateSecond", &resources));
+    world.try_deploy(app.file("model.json", model.to_string().as_bytes())).refused("ExportNameTakenError");
+
+    world.deploy(consumer("LateUser", &["late-taken"]));
+    assert_eq!(world.held("LateUser"), arn);
+}
+
+#[test]
 fn the_command_destroys_a_consumer_whose_nested_stack_imports() {
     let world = world();
     let command = |line: &str| run(world.aws.api(), &line.split(' ').collect::<Vec<_>>());

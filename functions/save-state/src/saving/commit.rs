@@ -1,8 +1,11 @@
 //! `publish` and `commit` write down the result of a run in a stack where it has succeeded.
 
 use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
+use cdkd_core::name::ExportName;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::documents::assets::StackAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::PlannedStack;
@@ -101,7 +104,26 @@ pub(crate) async fn evaluate(
             || Evaluation::evaluate(&planned.plan, &planned.stack, &tree, &records.record, &stack_id);
         invocation.lookups.evaluate(&session.key.region, &planned.stack.lookups, evaluate).await?
     };
+    Box::pin(check_unclaimed_exports(invocation, records, &evaluation)).await?;
     Ok((planned, evaluation))
+}
+
+/// Refuses to publish an export under a name that another stack has. The plan could not claim a name that a nested stack makes of a new
+/// resource.
+async fn check_unclaimed_exports(
+    invocation: &Invocation,
+    records: &StackRecordStore,
+    evaluation: &Evaluation,
+) -> Result<()> {
+    let reserved: Vec<ExportName> = records.own().flat_map(|(_, record)| record.reserved_names()).collect();
+    let view = View::new(invocation);
+
+    for (path, stack) in evaluation.stacks.iter().filter(|(path, _)| !path.is_root()) {
+        let mut unclaimed = stack.published.export_names.clone();
+        unclaimed.retain(|name| !reserved.contains(name));
+        view.check_claims(&records.key_of(path), &unclaimed, &DroppedExports::new()).await?;
+    }
+    Ok(())
 }
 
 /// Ends the run's part in a stack: saves its revision and record, and unlocks it. One that is undone gets no new revision.

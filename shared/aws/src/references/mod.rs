@@ -667,7 +667,7 @@ impl<'a> View<'a> {
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
-    pub(crate) async fn check_claims(
+    pub async fn check_claims(
         &self,
         own: &RecordKey,
         names: &[ExportName],
