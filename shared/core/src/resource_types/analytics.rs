@@ -94,6 +94,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::SageMaker::Model", naming: Naming::AnyCase("ModelName", 63), ..ORDINARY },
+    // Source: Amazon SageMaker API Reference, `CreateModelPackage`; aws-cdk issue 33699.
+    TypeFacts { name: "AWS::SageMaker::ModelPackage", no_tags_with: &["ModelPackageGroupName"], ..ORDINARY },
 ];
 
 fn table_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {

@@ -243,6 +243,14 @@ mod tests {
     }
 
     #[test]
+    fn a_version_of_a_model_package_gets_no_tags() {
+        let schema = lookup("AWS::SageMaker::ModelPackage").unwrap();
+        let version = json!({ "ModelPackageGroupName": "models" });
+        assert_eq!(with_stack_tags(&schema, version.clone(), &stack_tags()), version);
+        assert_eq!(mark(&schema, version.clone(), "Web", &"R".into(), "t"), version);
+    }
+
+    #[test]
     fn a_masked_model_still_tells_whose_resource_it_is() {
         for (type_name, tags) in [
             ("AWS::SSM::Parameter", json!({ "cdkd:token": "mark", "note": "hunter2" })),
