@@ -35,7 +35,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         naming: Naming::LowerCase("DBClusterIdentifier", 63),
         // Neptune has the API of RDS.
         service_delete: Some(ServiceDelete::Action(&CLUSTER)),
-        delete_options: Some(options_of_database),
+        delete_options: Some(options_of_neptune_cluster),
         ..ORDINARY
     },
     TypeFacts {
@@ -180,6 +180,15 @@ fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value
 /// A member of a cluster has neither backups nor snapshots of its own.
 fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     options_of_database(properties, takes_snapshot).filter(|_| properties["DBClusterIdentifier"].is_null())
+}
+
+/// Neptune deletes no member of a global database, and no update can take a cluster out of it. Only the delete handler does that
+/// (`rds:RemoveFromGlobalCluster` in its permissions), so Cloud Control deletes such a cluster, with a last snapshot.
+fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    if properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty()) {
+        return None;
+    }
+    options_of_database(properties, takes_snapshot)
 }
 
 /// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control

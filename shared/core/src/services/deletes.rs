@@ -242,6 +242,13 @@ mod tests {
     }
 
     #[test]
+    fn a_member_of_a_global_database_of_neptune_is_left_to_its_handler() {
+        let of = |properties: Value| options("AWS::Neptune::DBCluster", &properties, false);
+        assert_eq!(of(json!({})), json!({ "SkipFinalSnapshot": true }));
+        assert_eq!(of(json!({ "GlobalClusterIdentifier": "world" })), Value::Null);
+    }
+
+    #[test]
     fn what_is_deleted_of_a_resource_that_has_no_stack() {
         let of = |type_name: &str, properties: Value| identifiers(type_name, "id", &properties);
         assert_eq!(of("AWS::DocDB::DBCluster", json!({})), Some(vec!["id".to_owned()]));
