@@ -13,6 +13,7 @@ const FORCING: &[&str] = &[
     "EmptyOnDelete",
     "Force",
     "ForceDelete",
+    "OpenZFSConfiguration",
     "OperationPreferences",
     "PendingWindowInDays",
     "RecursiveDeleteOption",

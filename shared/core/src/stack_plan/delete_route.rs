@@ -21,12 +21,13 @@ impl DeleteWithTemplate {
         let schema = schema::lookup(state.type_name())
             .filter(|schema| facts(&schema.type_name).delete_options.is_none())?;
 
-        let is_option = |name: &&str| match (state.properties().get(name), delete_use(name)) {
+        let properties = state.properties();
+        let is_option = |path: &&PropertyPath| match (path.first(properties), delete_use(path.top())) {
             (None, _) | (_, DeleteUse::Unused) | (Some(Value::Bool(false)), DeleteUse::Forcing) => false,
             (Some(_), DeleteUse::Forcing | DeleteUse::Needed) => true,
         };
         let options: Vec<String> =
-            schema.write_only.iter().map(PropertyPath::top).filter(is_option).map(str::to_owned).collect();
+            schema.write_only.iter().filter(is_option).map(PropertyPath::top).map(str::to_owned).collect();
         if options.is_empty() {
             return None;
         }
@@ -69,6 +70,8 @@ mod tests {
 
     use super::*;
 
+    const WITH_CHILDREN: &str = "DELETE_CHILD_VOLUMES_AND_SNAPSHOTS";
+
     fn find(type_name: &str, properties: Value) -> Option<DeleteWithTemplate> {
         let mut state = ResourceState::new(&format!("AWS::{type_name}"), "id");
         state.set_properties(properties);
@@ -84,6 +87,8 @@ mod tests {
             ("AppConfig::Environment", json!({ "DeletionProtectionCheck": "APPLY" }), Some(false)),
             ("EKS::Addon", json!({ "PreserveOnDelete": true }), Some(false)),
             ("ElastiCache::ServerlessCache", json!({ "FinalSnapshotName": "last" }), Some(false)),
+            ("FSx::Volume", json!({ "OpenZFSConfiguration": { "ReadOnly": true } }), None),
+            ("FSx::Volume", json!({ "OpenZFSConfiguration": { "Options": [WITH_CHILDREN] } }), Some(true)),
             ("MemoryDB::Cluster", json!({ "FinalSnapshotName": "last" }), Some(false)),
         ] {
             assert_eq!(
