@@ -6,7 +6,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cdkd_e2e::{Handler, Stack, World, setting, success, world, world_of_cloud_control};
+use cdkd_e2e::{Handler, Stack, World, says, setting, success, world, world_of_cloud_control};
 use cdkd_test_support::Query;
 use serde_json::{Value, json};
 
@@ -94,7 +94,9 @@ fn a_remaining_resource_is_updated_after_its_handler_has_also_failed_in_the_roll
     take_over(&world, name);
 
     is_broken.store(true, Ordering::Relaxed);
-    world.try_deploy(Stack::new(name, &template("2"))).refused("ProvisioningFailed");
+    let run = world.try_deploy(Stack::new(name, &template("2")));
+    says(&run.refused("ProvisioningFailed"), &["broken"]);
+    assert_eq!(run.outcomes(), [format!("{name} failed")]);
 
     is_broken.store(false, Ordering::Relaxed);
     world.deploy(Stack::new(name, &template("2")));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::name::ResourceType;
-use cdkd_core::protocol::stack_status::failure_of;
+use cdkd_core::protocol::stack_status::{failure_in, has_failed_rollback, is_busy};
 use cdkd_core::provider::single_resource_stack::{self};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
 use cdkd_core::references::proxy::{self, Proxy};
@@ -45,12 +45,16 @@ struct Found {
 }
 
 impl Found {
+    fn status(&self) -> &str {
+        self.description["StackStatus"].as_str().unwrap_or_default()
+    }
+
     fn is_busy(&self) -> bool {
-        self.description["StackStatus"].as_str().is_some_and(|status| status.ends_with("_IN_PROGRESS"))
+        is_busy(self.status())
     }
 
     fn has_failed_rollback(&self) -> bool {
-        self.description["StackStatus"] == "UPDATE_ROLLBACK_FAILED"
+        has_failed_rollback(self.status())
     }
 
     fn is_empty(&self) -> bool {
@@ -184,10 +188,13 @@ impl RemainingResource<'_> {
         let has_succeeded = match (&found, call.operation) {
             (None, operation) => operation == Operation::Delete,
             (Some(found), Operation::Delete) => !self.exists(found).await?,
-            (Some(found), _) => found.remains.is_written_by(logical_id, call.mark),
+            (Some(found), _) => {
+                !found.has_failed_rollback() && found.remains.is_written_by(logical_id, call.mark)
+            }
         };
         if !has_succeeded {
-            return Ok(call.progress(failure_of(self.reason().await), None));
+            let status = found.as_ref().map_or("", Found::status);
+            return Ok(call.progress(failure_in(status, self.reason().await), None));
         }
         // The template was read after the status, so it may be that of an update that is still under way.
         if found.as_ref().is_some_and(Found::is_empty) {

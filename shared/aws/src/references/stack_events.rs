@@ -1,6 +1,7 @@
 //! Finds out why the last operation on a stack of CloudFormation has failed.
 
 use cdkd_core::name::Region;
+use cdkd_core::protocol::stack_status::has_failed_rollback;
 use cdkd_core::resource_types::Service;
 use cdkd_http::validation::FailedOperation;
 use serde_json::{Value, json};
@@ -34,6 +35,8 @@ fn reason<'e>(events: &'e [Value], logical_id: Option<&str>) -> Option<&'e str> 
     let reason_of =
         |event: &'e Value| event["ResourceStatusReason"].as_str().filter(|reason| !reason.is_empty());
     let mut recent = events.iter().take_while(|event| !is_start(event)).filter(|event| counts(event));
-    let mut failures = recent.clone().filter(|event| status(event).ends_with("_FAILED"));
+    let mut failures = recent
+        .clone()
+        .filter(|event| status(event).ends_with("_FAILED") && !has_failed_rollback(status(event)));
     failures.find_map(reason_of).or_else(|| recent.find_map(reason_of))
 }

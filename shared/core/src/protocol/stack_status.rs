@@ -1,6 +1,7 @@
 //! Reads the status of a single-resource stack as that of a call.
 
 use crate::provider::Status;
+use crate::provider::temporary_stack::NOT_ROLLED_BACK;
 use crate::services::Operation;
 
 /// How the reason begins if CloudFormation has refused a template before it has changed anything.
@@ -43,6 +44,11 @@ pub fn is_busy(status: &str) -> bool {
     status.ends_with("_IN_PROGRESS") && status != "REVIEW_IN_PROGRESS"
 }
 
+/// Whether CloudFormation could not undo an update. It refuses further ones until that rollback is continued.
+pub fn has_failed_rollback(status: &str) -> bool {
+    status == "UPDATE_ROLLBACK_FAILED"
+}
+
 /// Says what the status of the stack means for an operation. `reason` is why it failed.
 pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> String) -> Status {
     let wanted = match operation {
@@ -56,7 +62,15 @@ pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> Stri
     if status.ends_with("_IN_PROGRESS") {
         return Status::InProgress;
     }
-    failure_of(reason())
+    failure_in(status, reason())
+}
+
+/// Returns the status of a failed call that has left its stack in this status.
+pub fn failure_in(status: &str, message: String) -> Status {
+    if has_failed_rollback(status) {
+        return Status::Failed { code: NOT_ROLLED_BACK.to_owned(), message };
+    }
+    failure_of(message)
 }
 
 /// Returns the status of a call for which CloudFormation gives this reason of its failure.
@@ -80,6 +94,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_stack_policy_denies_in_two_wordings() {
+        for message in ["Action denied by stack policy: Statement [#1]", "Action not allowed by stack policy"]
+        {
+            assert_eq!(StackMessage::parse(message), StackMessage::DeniedByPolicy);
+        }
+    }
+
+    #[test]
     fn what_became_of_an_operation() {
         let failed =
             |code: &str, message: &str| Status::Failed { code: code.into(), message: message.into() };
@@ -91,6 +113,7 @@ mod tests {
             (Operation::Create, "DELETE_COMPLETE", exists, failed("AlreadyExists", exists)),
             (Operation::Update, "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS", "", Status::InProgress),
             (Operation::Update, "UPDATE_ROLLBACK_COMPLETE", "no", failed("GeneralServiceException", "no")),
+            (Operation::Update, "UPDATE_ROLLBACK_FAILED", "no", failed("NotRolledBack", "no")),
             (Operation::Delete, "DELETE_COMPLETE", "", Status::Success),
             (Operation::Delete, "DELETE_FAILED", "in use", failed("GeneralServiceException", "in use")),
         ] {

@@ -551,7 +551,7 @@ impl Carry {
 
         let mut changes: Vec<Change> = left.iter().cloned().map(Change::Later).collect();
         if may_have_changed && !matches!(Fault::from_code(code), Fault::NotFound | Fault::NotUpdatable) {
-            changes.extend(failed_update(&self.intent));
+            changes.extend(failed_update(&self.intent, code));
             changes.extend(self.intent.otherwise.iter().cloned());
         }
 

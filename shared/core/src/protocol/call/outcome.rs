@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use crate::name::PhysicalId;
+use crate::provider::temporary_stack::NOT_ROLLED_BACK;
 use crate::provider::{Fault, Intent, ProviderKind, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schema;
@@ -139,11 +140,9 @@ pub(crate) fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -
 /// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
 /// not know of it, the resource would keep what the update has changed before it failed. There is none if CloudFormation has
 /// undone it.
-pub(crate) fn failed_update(intent: &Intent) -> Vec<Change> {
-    if intent.operation != Operation::Update
-        || !intent.part.is_empty()
-        || intent.provider.is_some_and(ProviderKind::has_own_stack)
-    {
+pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
+    let is_undone = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
+    if intent.operation != Operation::Update || !intent.part.is_empty() || is_undone {
         return Vec::new();
     }
 
@@ -185,7 +184,7 @@ mod tests {
         for properties in
             [json!({"A": 2, "B": 1}), json!({"A": 3, "B": 1, "C": 1}), json!({"A": 1, "B": 1, "C": 1})]
         {
-            for change in failed_update(&update(properties)) {
+            for change in failed_update(&update(properties), "InvalidRequest") {
                 change.apply(&mut record);
             }
         }
@@ -197,7 +196,11 @@ mod tests {
         let update = update(json!({}));
         let part = Intent { part: "0".into(), ..update.clone() };
         let create = Intent { operation: Operation::Create, ..update.clone() };
-        assert_eq!([failed_update(&part), failed_update(&create)], [[], []]);
+        let in_stack = Intent { provider: Some(ProviderKind::SingleResourceStack), ..update };
+        for intent in [&part, &create, &in_stack] {
+            assert_eq!(failed_update(intent, "InvalidRequest"), []);
+        }
+        assert_eq!(failed_update(&in_stack, NOT_ROLLED_BACK).len(), 1);
     }
 
     #[test]
