@@ -229,3 +229,21 @@ fn a_name_is_that_of_a_stack_in_aws_if_the_app_lacks_it_or_cannot_run() {
     assert!(run("destroy -f NamedMain").progress.contains("warning: the app cannot run"));
     assert_eq!(world.queues("NamedMain"), 0);
 }
+
+#[test]
+fn a_broken_app_destroys_no_stack_whose_name_is_the_path_of_a_preview() {
+    let world = world();
+    let queue = json!({ "Q": { "Type": QUEUE, "Metadata": { "aws:cdk:path": "BrokenMain/Q/Resource" } } });
+    world.deploy(["BrokenMain", "BrokenPreview"].map(|name| Stack::with(name, &queue)));
+    let home = world.aws.folder().join("broken");
+    install_cdk(&home);
+    fs::write(home.join("cdk.json"), "{}").unwrap();
+    let run =
+        |line: &str| Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')));
+
+    for line in ["destroy -f", "destroy --yes", "rollback --yes"] {
+        run(&format!("{line} BrokenMain")).refuses("also the construct path of");
+    }
+    run("destroy -f BrokenPreview").shows("destroyed");
+    assert_eq!(["BrokenMain", "BrokenPreview"].map(|name| world.queues(name)), [1, 0]);
+}

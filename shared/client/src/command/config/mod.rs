@@ -101,6 +101,11 @@ impl Config {
         self.origin(name) == Some(&Origin::Flag)
     }
 
+    /// Whether the command changes stacks without a question, because `--yes`, `--force` or a variable has answered it.
+    pub fn is_confirmed_in_advance(&self) -> bool {
+        self.origin("yes").is_some() && self.origin("dry-run").is_none()
+    }
+
     /// Returns the region of `--region`. Unlike a variable or a key, that also leaves out the deployed stacks of other regions.
     pub fn only_region(&self) -> Option<&str> {
         self.region.as_deref().filter(|_| self.is_on_command_line("region"))

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{DeployedResource, Error, Result};
+use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::select::stack_not_found;
 use cdkd_core::assembly::tree::Assembly;
-use cdkd_core::name::{RecordKey, StackName};
+use cdkd_core::name::RecordKey;
 
 use super::{Deployed, Meaning, is_plain, needs_no_app, refuse_namesakes};
 use crate::app::App;
@@ -83,7 +83,10 @@ impl Deployed<'_> {
         let (app, assembly) = match self.app()? {
             Ok(listed) => listed,
             Err(error) if all => return Err(needs_no_app(error)),
-            Err(error) => return self.without_app().await.ok_or_else(|| needs_no_app(error)),
+            Err(error) => {
+                self.refuse_paths_of_other_stacks(&error).await?;
+                return self.without_app().await.ok_or_else(|| needs_no_app(error));
+            }
         };
 
         let words = if all {
@@ -120,43 +123,6 @@ impl Deployed<'_> {
             }
         }
         Ok(Existing::Found { stacks, missing, on_record })
-    }
-
-    /// Finds stacks under the names that CDK gives to their construct paths. A name counts only if the deployed resources confirm
-    /// the path, because the command may destroy the stack.
-    async fn without_app(&self) -> Option<Existing> {
-        let words = &self.config.stacks;
-        if !words.is_empty() && words.iter().all(|word| is_plain(word)) {
-            return Some(Existing::Named(self.as_named(words)));
-        }
-
-        let mut keys = BTreeSet::new();
-        for name in words {
-            // A pattern could match the stacks of other apps.
-            let name_in_aws: StackName = name.replace('/', "-").parse().ok()?;
-            let found = async {
-                let key = self.client.find_stack(name_in_aws.as_str(), self.config.region.as_deref()).await?;
-                Ok::<_, Error>((self.client.resources(&key).await?, key))
-            };
-            let (resources, key) = match found.await {
-                // A destroy that has failed half way is repeated with the same paths.
-                Err(error) if error.is(Code::StackNotFound) && name.contains('/') => {
-                    self.terminal.announce(&format!("`{name}` is left out, because {}", error.message));
-                    continue;
-                }
-                found => found.ok()?,
-            };
-
-            let prefix = format!("{name}/");
-            let is_below = |resource: &DeployedResource| {
-                resource.path.as_ref().is_some_and(|path| path.starts_with(&prefix))
-            };
-            if name.contains('/') && !resources.iter().any(is_below) {
-                return None;
-            }
-            keys.insert(key);
-        }
-        (!keys.is_empty()).then(|| Existing::Named(NamedStacks::of(&keys)))
     }
 }
 

@@ -4,6 +4,7 @@
 //! that the app lacks is that of a stack in AWS, and so is any name if the app cannot run.
 
 mod existing;
+mod without_app;
 
 use std::collections::BTreeSet;
 
@@ -68,7 +69,13 @@ impl Deployed<'_> {
         if words.is_empty() {
             return Ok(self.as_named(words));
         }
-        let Ok((_, assembly)) = self.app()? else { return Ok(self.as_named(words)) };
+        let assembly = match self.app()? {
+            Ok((_, assembly)) => assembly,
+            Err(error) => {
+                self.refuse_paths_of_other_stacks(&error).await?;
+                return Ok(self.as_named(words));
+            }
+        };
         let Meaning { mut in_app, others } = self.meaning(&assembly, words, Wildcards::AlsoNames)?;
         if in_app.is_empty() {
             return Ok(self.as_named(&others));

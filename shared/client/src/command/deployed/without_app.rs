@@ -1,0 +1,84 @@
+//! Finds stacks if there is no app, or if it cannot run. The deployed resources then tell which construct path a stack has.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{DeployedResource, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::name::{RecordKey, StackName};
+use futures::{StreamExt as _, stream};
+
+use super::{Deployed, Existing, is_plain};
+use crate::region_runs::NamedStacks;
+
+const STACKS_AT_A_TIME: usize = 8;
+
+impl Deployed<'_> {
+    /// Finds stacks under the names that CDK gives to their construct paths. A name counts only if the deployed resources confirm
+    /// the path, because the command may destroy the stack.
+    pub(super) async fn without_app(&self) -> Option<Existing> {
+        let words = &self.config.stacks;
+        if !words.is_empty() && words.iter().all(|word| is_plain(word)) {
+            return Some(Existing::Named(self.as_named(words)));
+        }
+
+        let mut keys = BTreeSet::new();
+        for name in words {
+            // A pattern could match the stacks of other apps.
+            let name_in_aws: StackName = name.replace('/', "-").parse().ok()?;
+            let found = async {
+                let key = self.client.find_stack(name_in_aws.as_str(), self.config.region.as_deref()).await?;
+                Ok::<_, Error>((self.client.resources(&key).await?, key))
+            };
+            let (resources, key) = match found.await {
+                // A destroy that has failed half way is repeated with the same paths.
+                Err(error) if error.is(Code::StackNotFound) && name.contains('/') => {
+                    self.terminal.announce(&format!("`{name}` is left out, because {}", error.message));
+                    continue;
+                }
+                found => found.ok()?,
+            };
+
+            if name.contains('/') && !has_path(&resources, name) {
+                return None;
+            }
+            keys.insert(key);
+        }
+        (!keys.is_empty()).then(|| Existing::Named(NamedStacks::of(&keys)))
+    }
+
+    /// Refuses a name that is also the construct path of a stack with another name, as that of production is in its previews.
+    /// Only the app could tell which one is meant, and nobody reads the warning of a command that is confirmed in advance.
+    pub(super) async fn refuse_paths_of_other_stacks(&self, of_app: &Error) -> Result<()> {
+        let names: Vec<&String> = self.config.stacks.iter().filter(|word| is_plain(word)).collect();
+        if names.is_empty() || of_app.is(Code::AppNotFound) || !self.config.is_confirmed_in_advance() {
+            return Ok(());
+        }
+
+        let stacks = match self.client.stacks().await {
+            // A caller who may only start runs sees no stacks.
+            Err(error) if error.is(Code::AccessDenied) => return Ok(()),
+            stacks => stacks?,
+        };
+        let client = self.client;
+        let read = |key: RecordKey| async move { (client.resources(&key).await.unwrap_or_default(), key) };
+        let mut deployed =
+            stream::iter(stacks.into_iter().map(|stack| stack.key)).map(read).buffered(STACKS_AT_A_TIME);
+
+        while let Some((resources, key)) = deployed.next().await {
+            let is_other_stack = names.iter().all(|name| key.stack.as_str() != name.as_str());
+            if is_other_stack && let Some(name) = names.iter().find(|name| has_path(&resources, name)) {
+                let message = format!("the app cannot run, and `{name}` is also the construct path of {key}");
+                return Err(Error::of(Code::AmbiguousStack, message).hint(
+                    "correct the app; for the stack of that name in AWS, run the command outside of the folder of the app",
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether these are the resources of a stack with this construct path.
+fn has_path(resources: &[DeployedResource], path: &str) -> bool {
+    let prefix = format!("{path}/");
+    resources.iter().filter_map(|resource| resource.path.as_ref()).any(|path| path.starts_with(&prefix))
+}
