@@ -467,7 +467,7 @@ mod tests {
         );
         assert_eq!(failed.get("answer"), None);
         let fields: Vec<&String> = failed.as_object().unwrap().keys().collect();
-        assert_eq!(fields, ["run", "outcome", "stacks", "notices", "warnings", "error"]);
+        assert_eq!(fields, ["run", "outcome", "stacks", "notices", "warnings", "error", "cdkdVersion"]);
     }
 
     #[test]
