@@ -10,6 +10,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
 use cdkd_core::assets::bucket_policy::with_tls_only;
+use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::text::several;
 use cdkd_http::Failure;
 use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource, UpdateOptions};
@@ -100,7 +101,7 @@ impl Installation {
 
     fn is_in_progress(&self) -> bool {
         // Such a stack has only a change set that nobody has executed.
-        self.status.ends_with("_IN_PROGRESS") && self.status != "REVIEW_IN_PROGRESS"
+        is_busy(&self.status)
     }
 
     /// Whether CloudFormation has never created all of the stack, or has begun to delete it. It cannot update such a stack.

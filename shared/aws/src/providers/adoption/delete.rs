@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cdkd_core::assembly::stack_policy;
 use cdkd_core::name::{ExportName, RecordKey, Region};
+use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::references::proxy::{Proxy, is_proxy};
 use cdkd_core::references::remains::Remains;
 use cdkd_core::references::scan::Consumer;
@@ -36,7 +37,7 @@ impl CloudFormation {
         let client = self.client(region);
         let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
         let status = status(&stack);
-        if status.ends_with("_IN_PROGRESS") {
+        if is_busy(status) {
             return Ok(StackProgress::UnderWay);
         }
         if status == "DELETE_FAILED" {

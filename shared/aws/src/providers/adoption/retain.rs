@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use aws_sdk_cloudformation::types::Stack;
 use cdkd_core::assembly::stack_policy;
 use cdkd_core::name::Region;
+use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::references::proxy::is_proxy;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::adoption::{ProbedAttributes, Survey};
@@ -75,7 +76,7 @@ impl<'r> Retention<'r> {
         let mut finished = Vec::new();
         while let Some(stack_id) = waiting.pop() {
             let Some(stack) = describe(client, &stack_id).await? else { continue };
-            if status(&stack).ends_with("_IN_PROGRESS") {
+            if is_busy(status(&stack)) {
                 return Ok(StackProgress::UnderWay);
             }
             let mut template = template(client, &stack_id).await?;
