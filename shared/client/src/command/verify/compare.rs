@@ -7,6 +7,7 @@ use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::ResourceState;
 use cdkd_core::{provider, schema, services};
+use cdkd_http::Failure;
 use serde_json::{Value, json};
 
 /// The models of resources by logical id and type. The names that AWS or cdkd has made up are replaced by the logical
@@ -35,13 +36,21 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     Ok(models)
 }
 
+/// Returns the response of Cloud Control.
+pub async fn get_resource(
+    client: &Client,
+    type_name: &str,
+    identifier: &str,
+) -> std::result::Result<Value, Failure> {
+    let input = json!({ "TypeName": type_name, "Identifier": identifier });
+    let action = "CloudApiService.GetResource";
+    cdkd_http::json(client.config(), &client.region, "cloudcontrolapi", action, &input).await
+}
+
 /// Returns `None` if Cloud Control cannot read resources of this type.
 pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<Option<Value>> {
-    let input = json!({ "TypeName": type_name, "Identifier": identifier });
-    let service = "cloudcontrolapi";
-    let action = "CloudApiService.GetResource";
     let not_read = |why: &str| Error::of(Code::NotRead, format!("`{identifier}` of type {type_name}: {why}"));
-    match cdkd_http::json(client.config(), &client.region, service, action, &input).await {
+    match get_resource(client, type_name, identifier).await {
         Ok(found) => {
             let text = found["ResourceDescription"]["Properties"].as_str().unwrap_or_default();
             text.parse().map(Some).map_err(|_| not_read("the response has no properties"))

@@ -35,9 +35,15 @@ impl Inventory {
         let mut left = stacks(client, prefix).await?;
 
         for (type_name, identifier) in &resources {
-            // AWS has many ways to say that a resource or its parent is gone.
-            if let Ok(Some(_)) = compare::read(client, type_name, identifier).await {
-                left.push(format!("{identifier} ({type_name})"));
+            match compare::get_resource(client, type_name, identifier).await {
+                Ok(_) => left.push(format!("{identifier} ({type_name})")),
+                Err(failure) if is_inconclusive(&failure) => {
+                    left.push(format!(
+                        "perhaps {identifier} ({type_name}), which was not read: {}",
+                        failure.message
+                    ));
+                }
+                Err(_) => {}
             }
             if type_name.ends_with("::DBInstance") {
                 left.extend(snapshots(client, identifier).await?);
@@ -45,6 +51,11 @@ impl Inventory {
         }
         expect(left.is_empty(), &format!("these still exist, and may cost money:\n  {}", left.join("\n  ")))
     }
+}
+
+/// Whether a failed read leaves open that the resource exists. AWS has too many ways to say that it or its parent is gone to list those.
+fn is_inconclusive(failure: &Failure) -> bool {
+    failure.denied() || failure.throttled() || failure.unknown()
 }
 
 fn not_read(failure: Failure) -> Error {
@@ -83,4 +94,21 @@ async fn snapshots(client: &Client, database: &str) -> Result<Vec<String>> {
         one => Vec::from_iter(one),
     };
     Ok(all.iter().map(|snapshot| format!("the snapshot {}", snapshot["DBSnapshotIdentifier"])).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resource_that_cannot_be_read_does_not_count_as_gone() {
+        for (status, code) in
+            [(400, "AccessDeniedException"), (400, "ThrottlingException"), (503, "Unavailable")]
+        {
+            assert!(is_inconclusive(&Failure::new(status, code, "")), "{code}");
+        }
+        for code in ["ResourceNotFoundException", "GeneralServiceException", "UnsupportedActionException"] {
+            assert!(!is_inconclusive(&Failure::new(400, code, "")), "{code}");
+        }
+    }
 }
