@@ -120,7 +120,11 @@ impl StackDriver {
     }
 
     pub async fn execute_change_set(&self, name: &str) -> Result<(), Failure> {
-        self.ask("ExecuteChangeSet", vec![field("ChangeSetName", name)]).await.map(drop)
+        match self.ask("ExecuteChangeSet", vec![field("ChangeSetName", name)]).await {
+            // An earlier try has begun the execution. The status of the stack tells how that ends.
+            Err(failure) if failure.follows_lost_response && failure.message.contains("EXECUTE_") => Ok(()),
+            response => response.map(drop),
+        }
     }
 
     pub async fn delete_change_set(&self, name: &str) -> Result<(), Failure> {
