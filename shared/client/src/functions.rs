@@ -28,6 +28,19 @@ struct Fault {
 }
 
 impl Client {
+    /// Does the same as [`Client::invoke`] for a payload that changes nothing. Such a function is seldom slow, so a missing response
+    /// leads to a second invocation long before its time limit.
+    ///
+    /// # Errors
+    /// Fails as [`Client::invoke`].
+    pub async fn query(&self, function: &str, payload: &Value) -> Result<Value> {
+        match tokio::time::timeout(crate::time_limits::ANSWER, Box::pin(self.invoke(function, payload))).await
+        {
+            Ok(response) => response,
+            Err(_) => Box::pin(self.invoke(function, payload)).await,
+        }
+    }
+
     /// Invokes a function, and returns its response.
     ///
     /// # Errors
@@ -59,7 +72,7 @@ impl Client {
     /// Fails if it is not certain that these are all.
     pub async fn consumers(&self, producer: &RecordKey) -> Result<(Vec<Consumer>, Vec<String>)> {
         let payload = json!({ "stack": producer.stack, "region": producer.region });
-        match self.invoke("cdkd-strong-ref-scan", &payload).await {
+        match self.query("cdkd-strong-ref-scan", &payload).await {
             Ok(response) => Ok((Vec::new(), Vec::deserialize(&response["warnings"]).unwrap_or_default())),
             Err(error) if error.is(Code::StackHasActiveImportsError) => {
                 let named = error.details.get("consumers").and_then(|them| Vec::deserialize(them).ok());
@@ -75,7 +88,7 @@ impl Client {
     /// Fails if a record cannot be read.
     pub async fn graph(&self, format: &str) -> Result<String> {
         let response =
-            self.invoke("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })).await?;
+            self.query("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })).await?;
         // A long response is an object in the runs bucket.
         if let Some(key) = response["answer"].as_str() {
             let document = self.document(key).await?.unwrap_or_default();
@@ -89,7 +102,7 @@ impl Client {
     /// # Errors
     /// Fails if the state bucket cannot be read, or if the installation is too old to tell.
     pub async fn lost_records(&self) -> Result<Vec<LossReport>> {
-        let response = self.invoke("cdkd-strong-ref-scan", &json!({ "action": "lost" })).await?;
+        let response = self.query("cdkd-strong-ref-scan", &json!({ "action": "lost" })).await?;
         Vec::deserialize(&response["lost"])
             .map_err(|_| Error::of_failure(Failure::unreadable(), "look for lost state records"))
     }

@@ -107,7 +107,7 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
 }
 
 async fn of_storage(client: &Client) -> Result<Vec<Finding>> {
-    let response = client.invoke("cdkd-bootstrap", &json!({ "action": "info" })).await?;
+    let response = client.query("cdkd-bootstrap", &json!({ "action": "info" })).await?;
     Ok(of_info(StorageInfo::read(&response)?))
 }
 

@@ -329,7 +329,7 @@ async fn command_to_install_again(client: &Client) -> Result<Option<String>> {
 
 /// Deletes the asset storage of all regions, and then the state bucket.
 async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
-    let info = StorageInfo::read(&client.invoke("cdkd-bootstrap", &json!({ "action": "info" })).await?)?;
+    let info = StorageInfo::read(&client.query("cdkd-bootstrap", &json!({ "action": "info" })).await?)?;
     let mut regions: Vec<&str> = info.assets.iter().map(|storage| storage.region.as_str()).collect();
     if regions.is_empty() {
         regions.push(client.region.as_str());
