@@ -12,10 +12,13 @@ use super::cloud::{Actor, CUSTOM, Change, Operation, Refusal, text};
 use super::faults::{FaultTiming, MESSAGE, failure};
 use super::functions::set;
 use super::types::{KEYED, id_of, identifier_in};
-use super::{Account, REGION, http};
+use super::{Account, REGION, SECRET, http};
 
 /// The function that handles [`KEYED`]. It belongs to no app.
 pub const KEYED_HANDLER: &str = "keyed";
+
+/// With this setting, that handler returns a password with `NoEcho`.
+const SETTING_WITH_SECRET: &str = "s1";
 
 /// The role with which handlers act.
 pub const ROLE: &str = "handler";
@@ -96,7 +99,13 @@ fn handle_keyed(account: &Account, actor: &Actor, event: &Value) -> Value {
     account.named_entries.borrow_mut().follow(actor, event, failing.is_none());
 
     let status = if failing.is_some() { "FAILED" } else { "SUCCESS" };
-    json!({ "Status": status, "PhysicalResourceId": identifier_in(&id), "Reason": MESSAGE })
+    let mut response =
+        json!({ "Status": status, "PhysicalResourceId": identifier_in(&id), "Reason": MESSAGE });
+    if event["ResourceProperties"]["Setting"] == SETTING_WITH_SECRET {
+        response["NoEcho"] = json!(true);
+        response["Data"] = json!({ "Value": SECRET.1 });
+    }
+    response
 }
 
 /// Writes the response to an event, and returns the result of the invocation.

@@ -31,8 +31,8 @@ use super::lambda::{self, Caller};
 use super::services::{self, unknown};
 use super::types::WITH_DISTINCT_IDS;
 use super::{
-    ACCOUNT, Account, REGION, SECRET, account, cloud_control, cloudformation, direct, functions, handlers,
-    parsed, reviewer,
+    ACCOUNT, Account, REGION, SECRET, account, attribute_stores, cloud_control, cloudformation, direct,
+    functions, handlers, parsed, reviewer,
 };
 use crate::runtime;
 
@@ -259,14 +259,17 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                 "kms" | "logs" => Target::Resource,
                 _ if action == "GetResource" && reads_fail_like_changes(&input) => Target::Resource,
                 _ if cdkd_http::needs_result(action) => Target::Read,
-                "states" => Target::Write,
+                "secretsmanager" | "states" => Target::Write,
                 _ => Target::Resource,
             };
             let effect = || match service {
                 "cloudcontrolapi" => cloud_control::answer(&account, &actor, action, &input),
                 "kms" | "logs" => direct::answer(&account, &actor, service, action, input.clone()),
                 "sqs" => services::sqs(&mut account.cloud.borrow_mut(), &actor, action, &input),
-                "secretsmanager" => services::secrets_manager(action, &input),
+                "secretsmanager" => match attribute_stores::name_in(&input) {
+                    Some(name) => account.attribute_stores.borrow_mut().answer(name, action, &input),
+                    None => services::secrets_manager(action, &input),
+                },
                 "ssm" => services::parameter_store(&account.cloud.borrow(), action, &input),
                 "monitoring" => Ok(services::cloudwatch(action, account.has_alarm_gone_off(&actor))),
                 "ecr" => Ok(services::ecr(action, &input)),

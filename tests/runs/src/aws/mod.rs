@@ -2,6 +2,7 @@
 //!
 //! The functions get [`s3`] in the place of the SDK for their documents. All other requests pass the SDK, and end in [`http`].
 
+pub mod attribute_stores;
 pub mod cloud;
 pub mod cloud_control;
 pub mod cloudformation;
@@ -101,6 +102,7 @@ pub struct Account {
     /// The stacks of CloudFormation that cdkd makes for single resources.
     pub resource_stacks: RefCell<Vec<cloudformation::single::Stack>>,
     pub responses: RefCell<handlers::Responses>,
+    pub attribute_stores: RefCell<attribute_stores::AttributeStores>,
     pub named_entries: RefCell<named_entries::NamedEntries>,
     /// The stack that is in the second region.
     pub abroad: Cell<Option<StackName>>,
