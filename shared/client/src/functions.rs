@@ -1,15 +1,18 @@
 //! The functions of cdkd that people invoke.
 
+use aws_config::timeout::TimeoutConfig;
 use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::restore::LossReport;
-use cdkd_http::Failure;
+use cdkd_http::{Failure, ServiceResponse};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::Client;
 use crate::error::{Error, Result};
 use crate::runs::of_cause;
+use crate::{Client, time_limits};
+
+type Sent = std::result::Result<ServiceResponse, Failure>;
 
 /// A stack that imports an export of another one.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -28,17 +31,19 @@ struct Fault {
 }
 
 impl Client {
-    /// Does the same as [`Client::invoke`] for a payload that changes nothing. Such a function is seldom slow, so a missing response
-    /// leads to a second invocation long before its time limit.
+    /// Does the same as [`Client::invoke`] for a payload that changes nothing. Such a function is seldom slow, so the first tries get
+    /// the time limit of ordinary requests.
     ///
     /// # Errors
     /// Fails as [`Client::invoke`].
     pub async fn query(&self, function: &str, payload: &Value) -> Result<Value> {
-        match tokio::time::timeout(crate::time_limits::ANSWER, Box::pin(self.invoke(function, payload))).await
-        {
-            Ok(response) => response,
-            Err(_) => Box::pin(self.invoke(function, payload)).await,
-        }
+        let sent = match self.send_invocation(function, payload, time_limits::ordinary()).await {
+            Err(failure) if failure.status.is_none() => {
+                self.send_invocation(function, payload, time_limits::of_invocation()).await
+            }
+            sent => sent,
+        };
+        self.response_of(function, sent)
     }
 
     /// Invokes a function, and returns its response.
@@ -46,8 +51,16 @@ impl Client {
     /// # Errors
     /// Returns the error of the function, or that of Lambda.
     pub async fn invoke(&self, function: &str, payload: &Value) -> Result<Value> {
-        let config = self.config.to_builder().timeout_config(crate::time_limits::of_invocation()).build();
-        let sent = cdkd_http::lambda::invoke(&config, &self.region, function, payload).await;
+        let sent = self.send_invocation(function, payload, time_limits::of_invocation()).await;
+        self.response_of(function, sent)
+    }
+
+    async fn send_invocation(&self, function: &str, payload: &Value, limits: TimeoutConfig) -> Sent {
+        let config = self.config.to_builder().timeout_config(limits).build();
+        Box::pin(cdkd_http::lambda::invoke(&config, &self.region, function, payload)).await
+    }
+
+    fn response_of(&self, function: &str, sent: Sent) -> Result<Value> {
         let doing = format!("invoke `{function}`");
         let response = sent.map_err(|mut failure| {
             // Lambda names the kind of an error only in a header.

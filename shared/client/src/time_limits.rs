@@ -6,7 +6,7 @@ use aws_config::timeout::TimeoutConfig;
 
 use crate::profile::SIGN_IN;
 
-pub(crate) const ANSWER: Duration = Duration::from_secs(30);
+const ANSWER: Duration = Duration::from_secs(30);
 /// The longest time that a function of Lambda can run.
 const FUNCTION: Duration = Duration::from_mins(15);
 /// The slowest upload that is not given up.
