@@ -11,7 +11,7 @@ def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, alarms, api_stages, async_retries, backfills, bucket_lifecycle, bucket_policies,
                    cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
-                   delete_handlers, durations, ec2, ecr,
+                   delete_handlers, denials, durations, ec2, ecr,
                    event_source_mappings, events, exports, expressions, failing_patches, function_logs, functions,
                    generated_secrets, guardrails, handler_roles, iam, id_formats, imported_resources,
                    inactive_functions, invented_types, kms, lambda_permissions, lambda_versions, lingering, macros,
@@ -73,6 +73,7 @@ def install() -> None:
     lingering.install()
     definitions.install()
     signatures.install()
+    denials.install()
     guardrails.install()
     admin.install()
     waits.install()

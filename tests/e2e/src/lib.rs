@@ -10,6 +10,7 @@
 )]
 
 mod app;
+mod denials;
 mod handler;
 mod references;
 mod refusals;

@@ -15,6 +15,7 @@ use crate::run::Run;
 /// An emulator behind the fault proxy, with cdkd installed.
 pub struct World {
     pub aws: LocalAws,
+    pub(crate) expected_denials: Mutex<Vec<&'static str>>,
 }
 
 /// Returns the worlds that no test uses now. Their emulators stop when this process ends.
@@ -118,6 +119,7 @@ impl Drop for WorldLease {
         if !std::thread::panicking() {
             let pooled = self.pooled.take().unwrap();
             pooled.world.clear();
+            pooled.world.check_denials();
             idle().push(pooled);
         }
     }
@@ -127,7 +129,7 @@ impl World {
     /// Starts a new world, for a test that needs an account without traces of other tests, or that leaves one
     /// unfit for them.
     pub fn start(options: Options) -> Self {
-        Self { aws: LocalAws::start(&options.fault_proxy()).unwrap() }
+        Self { aws: LocalAws::start(&options.fault_proxy()).unwrap(), expected_denials: Mutex::default() }
     }
 
     /// Removes all documents of cdkd, and the faults and rules that tests have set.

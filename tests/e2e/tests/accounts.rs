@@ -89,6 +89,7 @@ fn assumed(world: &World, mark: u64) -> usize {
 #[test]
 fn g8_g10_fifty_outputs_of_another_account_through_one_role() {
     let world = world();
+    world.expect_denials(&["cloudformation:DescribeStacks"]);
     let api = producer(&world);
     let role = reader_role(&api, "cdkd-state-reader", &resolve_role(&world));
     // CDK writes the ARN in this form.
@@ -126,6 +127,7 @@ fn g8_g10_fifty_outputs_of_another_account_through_one_role() {
 #[test]
 fn g3_g4_a_missing_trust_and_a_secret_are_told() {
     let world = world();
+    world.expect_denials(&["cloudformation:DescribeStacks", "s3:GetBucketLocation", "s3:GetObject"]);
     let api = producer(&world);
     // This role trusts somebody else.
     reader_role(&api, "cdkd-distrustful", &format!("arn:aws:iam::{PRODUCER}:role/somebody"));
@@ -205,6 +207,7 @@ fn g11_a_role_of_the_own_account_reads_the_own_estate_and_is_recorded() {
 #[test]
 fn records_with_a_key_of_their_own_are_read_through_the_role() {
     let world = World::start(Options::default());
+    world.expect_denials(&["cloudformation:DescribeStacks", "kms:Decrypt"]);
     let api = producer(&world);
     let key = api.json(Json::Kms, "CreateKey", &json!({})).unwrap()["KeyMetadata"]["Arn"].take();
     let encryption = format!(

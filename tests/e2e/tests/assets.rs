@@ -336,6 +336,7 @@ fn a24_a25_storage_that_is_gone_is_no_reason_to_fall_back_and_is_made_anew() {
 #[test]
 fn a14_a_bucket_that_a_stranger_owns_is_refused_at_every_call() {
     let world = world();
+    world.expect_denials(&["s3:ListBucket"]);
     let region = Region::new(&world, "eu-north-1");
     region.bootstrap();
     world.deploy(app("Squatted", &region));

@@ -167,6 +167,7 @@ fn a25_names_are_kept_and_storage_that_is_gone_is_made_anew() {
 #[test]
 fn a14_a_name_that_another_account_owns_is_never_adopted() {
     let world = world();
+    world.expect_denials(&["s3:ListBucket"]);
     let (bucket, _) = names("ap-east-1");
     world.aws.api().in_region("ap-east-1").of_account("999999999999").create_bucket(&bucket).unwrap();
     let cause = refused(&world, &json!({"region": "ap-east-1"}), "BucketUnavailable");

@@ -71,6 +71,7 @@ fn held(api: &Api) -> Option<String> {
 #[test]
 fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     let world = World::start(Options::default());
+    world.expect_denials(&["s3:ListBucket", "s3:PutObject", "states:ListExecutions"]);
     let api = world.aws.api();
     let home = world.aws.api().account();
     let [web, jobs] = [WEB, JOBS].map(|account| api.of_account(account));

@@ -667,6 +667,7 @@ fn what_the_assembly_lacks_is_named_all_at_once() {
 #[test]
 fn a31_a_bucket_of_another_account_is_not_written_to() {
     let world = world();
+    world.expect_denials(&["s3:GetBucketLocation", "s3:PutObject"]);
     let stranger = world.aws.api().of_account(STRANGER);
     let theirs = format!("cdk-hnb659fds-assets-{STRANGER}-{REGION}");
     for bucket in [theirs.as_str(), "somebody-elses"] {
@@ -690,6 +691,7 @@ fn a31_a_bucket_of_another_account_is_not_written_to() {
 #[test]
 fn a14_buckets_that_are_gone_and_buckets_of_cdkd_are_not_for_assets() {
     let world = world();
+    world.expect_denials(&["s3:PutObject"]);
     let gone = Estate::new(&world, "Gone").zipped(&function());
     let gone = gone.publishes_to("asset.h.json", "file", "there-is-no-such-bucket", &hash("gone"));
     gone.refused("BucketUnavailable", &["there-is-no-such-bucket", "cdkdctl bootstrap"]);

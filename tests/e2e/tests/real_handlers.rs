@@ -4,14 +4,15 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_e2e::{Stack, says, world};
+use cdkd_e2e::{Stack, World, says, world};
 use cdkd_fault_proxy::FaultRule;
-use cdkd_test_support::Json;
+use cdkd_test_support::{Json, Options, Package, Query};
 use serde_json::json;
 
 use crate::adopt_production::{create, id_in_cloudformation};
 use crate::adopt_remains::{give_back, take_over};
-use crate::command::Said;
+use crate::cancel::wait_until;
+use crate::command::{Said, run, text};
 use crate::lifecycle::resources::resource;
 
 #[test]
@@ -118,9 +119,77 @@ fn a_request_without_an_answer_is_sent_again() {
 }
 
 #[test]
+fn an_invocation_that_only_reads_is_sent_again_long_before_its_time_limit() {
+    let world = world();
+    let silence = Duration::from_mins(4);
+    let rule = world.rule(FaultRule::on("lambda", "Invoke").times(1).delay_before(silence));
+
+    let began = Instant::now();
+    let mut command = world.aws.api().cdkdctl().unwrap();
+    Said::of(command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url()).arg("graph")).shows("");
+    assert_eq!(rule.fired(), 1);
+    assert!(began.elapsed() < silence);
+}
+
+#[test]
+fn a_release_goes_on_if_the_response_to_its_import_is_lost() {
+    let world = world();
+    let name = "LostImport";
+    world.deploy(Stack::with(name, &json!({ "Jobs": { "Type": "AWS::SQS::Queue" } })));
+    let loss = world.rule(FaultRule::on("cloudformation", "ExecuteChangeSet").times(1).drop_after());
+
+    let mut command = world.aws.api().cdkdctl().unwrap();
+    command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
+    Said::of(command.args(["release", name, "--yes"])).shows(name);
+    assert_eq!(loss.fired(), 1);
+}
+
+#[test]
 fn endpoints_that_cdkd_does_not_have_are_refused() {
     let world = world();
     for setting in ["AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"] {
         Said::of(world.aws.api().cdkdctl().unwrap().env(setting, "true").arg("status")).refuses(setting);
     }
+}
+
+/// The state bucket is in the region of the first installation.
+#[test]
+fn an_installation_in_a_second_region_adopts_a_stack() {
+    let world = World::start(Options::default());
+    let api = world.aws.api().in_region("eu-west-1");
+    let package = Package::local().unwrap().folder().unwrap();
+    run(&api, &["install", text(&package), "--yes", "--parameter", "ExecRoleName=cdkd-exec-west"])
+        .shows("is installed");
+
+    let name = "InSecondRegion";
+    let queue = resource("AWS::SQS::Queue", &json!({ "QueueName": name }));
+    let template = json!({ "Resources": { "Jobs": queue } }).to_string();
+    api.query(Query::CloudFormation, "CreateStack", &[("StackName", name), ("TemplateBody", &template)])
+        .unwrap();
+    let describe = || api.query(Query::CloudFormation, "DescribeStacks", &[("StackName", name)]);
+    wait_until("the stack is created", || {
+        describe().unwrap().get("Stacks/member/StackStatus") == Some("CREATE_COMPLETE")
+    });
+
+    run(&api, &["adopt", name, "--yes"]).shows(name);
+    assert!(describe().is_err());
+    api.json(Json::Sqs, "GetQueueUrl", &json!({ "QueueName": name })).unwrap();
+}
+
+#[test]
+fn a_call_that_is_denied_to_a_role_of_cdkd_is_noticed() {
+    let world = World::start(Options::default());
+    let statement = json!({ "Effect": "Deny", "Action": "sqs:CreateQueue", "Resource": "*" });
+    let policy = json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string();
+    let request = [("RoleName", "cdkd-exec"), ("PolicyName", "no-queues"), ("PolicyDocument", &policy)];
+    world.aws.api().query(Query::Iam, "PutRolePolicy", &request).unwrap();
+
+    world
+        .try_deploy(Stack::with("DeniedQueue", &json!({ "Jobs": { "Type": "AWS::SQS::Queue" } })))
+        .refused("ProvisioningFailed");
+    let denials = world.take_unexpected_denials();
+    assert!(
+        denials.iter().any(|denial| denial.starts_with("cdkd-exec may not call sqs:CreateQueue")),
+        "{denials:?}"
+    );
 }
