@@ -289,21 +289,21 @@ fn a_nested_stack_names_an_export_after_a_resource_of_its_parent() {
             .file("links.json", links.to_string().as_bytes())
             .file("model.json", model.to_string().as_bytes())
     };
-    let reader = || vec![consumer("LateReader", &["late-one:GetAtt:Queue"])];
+    let reader = || vec![consumer("AmplifyReader", &["amplify-one:GetAtt:Queue"])];
 
-    world.deploy(app("late-one", Vec::new()));
-    let arn = world.exported("LateNames~Model", "late-one:GetAtt:Queue");
+    world.deploy(app("amplify-one", Vec::new()));
+    let arn = world.exported("LateNames~Model", "amplify-one:GetAtt:Queue");
     assert_eq!(world.held("LateNames~Links"), arn);
-    assert_eq!(world.deploy(app("late-one", Vec::new())).word(), "unchanged");
+    assert_eq!(world.deploy(app("amplify-one", Vec::new())).word(), "unchanged");
 
-    world.deploy(app("late-one", reader()));
-    assert_eq!(world.held("LateReader"), arn);
+    world.deploy(app("amplify-one", reader()));
+    assert_eq!(world.held("AmplifyReader"), arn);
 
     // The name goes with the resource, so its consumer prevents the replacement.
-    world.try_deploy(app("late-two", Vec::new())).refused("StackHasActiveImportsError");
-    world.destroy("LateReader");
-    world.deploy(app("late-two", Vec::new()));
-    assert_eq!(world.exported("LateNames~Model", "late-two:GetAtt:Queue"), arn);
+    world.try_deploy(app("amplify-two", Vec::new())).refused("StackHasActiveImportsError");
+    world.destroy("AmplifyReader");
+    world.deploy(app("amplify-two", Vec::new()));
+    assert_eq!(world.exported("LateNames~Model", "amplify-two:GetAtt:Queue"), arn);
 
     world.destroy("LateNames");
     check_gone(&world, &["LateNames", "LateNames~Model", "LateNames~Links"]);
@@ -326,8 +326,8 @@ fn an_export_that_is_named_after_a_new_resource_cannot_take_the_name_of_another_
     let app = App::from(Stack::with("LateSecond", &resources));
     world.try_deploy(app.file("model.json", model.to_string().as_bytes())).refused("ExportNameTakenError");
 
-    world.deploy(consumer("LateUser", &["late-taken"]));
-    assert_eq!(world.held("LateUser"), arn);
+    world.deploy(consumer("AmplifyUser", &["late-taken"]));
+    assert_eq!(world.held("AmplifyUser"), arn);
 }
 
 #[test]
