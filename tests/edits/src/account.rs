@@ -214,7 +214,9 @@ impl Account {
     }
 
     pub fn snapshot(&self) -> Result<Snapshot> {
-        let picture = Picture::take(self.api(), &self.ignored)?;
+        let mut picture = Picture::take(self.api(), &self.ignored)?;
+        // Like its buckets, the secrets in which cdkd keeps attributes are no part of the app.
+        picture.resources.retain(|id, _| !id.name.contains(":cdkd-attributes/"));
         Ok(Snapshot { picture, names: Names::read(self.api(), self.aws.state_bucket())? })
     }
 
