@@ -94,7 +94,7 @@ enum Command {
     /// Shows what a deploy would change; also called `diff`
     #[command(visible_alias = "diff")]
     Plan(plan::Plan),
-    /// Cancels a deploy, and undoes what it has not published
+    /// Cancels a deploy, and rolls back the stacks that have not finished
     Cancel(cancel::Cancel),
     /// Returns stacks to an earlier deploy, without their app
     Rollback(rollback::Rollback),
