@@ -1,4 +1,4 @@
-//! Fetches what the core has to know about the account to [judge](cdkd_core::run::plan::judge) a plan.
+//! Fetches what the core has to know about the account to [judge] a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! `cdkd-strong-ref-scan` is the [step](step) of a run that lets no clean-up delete what another stack holds.
+//! `cdkd-strong-ref-scan` is the step of a run that lets no clean-up delete what another stack holds.
 //!
 //! It also tells people and pipelines who has values of a stack, and returns the graph of all references. Such a
 //! response is what a destroy, or a deploy that drops exports, would say now. It changes no stack and protects none. If

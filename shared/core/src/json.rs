@@ -14,7 +14,7 @@ pub(crate) const MAX_DEPTH: usize = 64;
 /// Why a document cannot be read. The fault never quotes the document, which may contain a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The document has more than [`MAX_DEPTH`] levels.
+    /// The document has more than `MAX_DEPTH` levels.
     TooDeep,
     /// The document is not JSON. `ends_early` says that it stops in the middle of a value, so it may have
     /// been cut off.

@@ -30,7 +30,7 @@ pub struct History {
     /// Whether each request to Cloud Control takes up to several seconds.
     #[serde(default, rename = "hasSlowResources")]
     pub has_slow_resources: bool,
-    /// Whether the apps read a [secret with settings](crate::aws::settings), and have to stay unchanged after a night of upkeep.
+    /// Whether the apps read a secret with settings, and have to stay unchanged after a night of upkeep.
     #[serde(default, rename = "readsSettings")]
     pub reads_settings: bool,
     pub steps: Vec<Step>,

@@ -1,4 +1,4 @@
-//! Reads and changes the [index](cdkd_core::references::index) of exports.
+//! Reads and changes the [index] of exports.
 
 use std::rc::Rc;
 

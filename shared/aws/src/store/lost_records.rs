@@ -1,4 +1,4 @@
-//! Fetches what the core needs to tell whether a record is [lost](cdkd_core::revision::lost).
+//! Fetches what the core needs to tell whether a record is [lost].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -116,7 +116,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
     Ok(found)
 }
 
-/// Does the same as [`matches`], and fails unless each word stands for a stack.
+/// Does the same as [`matches()`], and fails unless each word stands for a stack.
 pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Indices> {
     let found = matches(assembly, words, wildcards)?;
     match found.unknown.first() {

@@ -1,5 +1,5 @@
 //! Finds the templates that the assembly does not have in their final form, and takes them: those whose
-//! [macros](crate::template::macros) CloudFormation has to run, those that include files from S3, and those of nested stacks that lie in S3.
+//! [macros] CloudFormation has to run, those that include files from S3, and those of nested stacks that lie in S3.
 
 use std::collections::BTreeMap;
 

@@ -40,7 +40,7 @@ pub struct Metadata {
     pub paths: BTreeMap<String, BTreeSet<String>>,
     /// Where the app creates the constructs, by their paths.
     pub sources: BTreeMap<String, String>,
-    /// The paths of the constructs that are marked with [`DO_NOT_REFACTOR`].
+    /// The paths of the constructs that are marked with `DO_NOT_REFACTOR`.
     pub do_not_refactor: Vec<String>,
 }
 

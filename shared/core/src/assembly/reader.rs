@@ -139,7 +139,7 @@ impl AssemblyReader {
     /// Takes a document that [`need`](Self::need) has returned. `None` means that the assembly does not
     /// contain it.
     ///
-    /// Fails as [`Manifest::parse`] and [`StackSelector::start`], with `InvalidAssembly` if a document is
+    /// Fails as [`Manifest::parse`] and `StackSelector::start`, with `InvalidAssembly` if a document is
     /// missing, with `MissingContext` and with `AssemblyTooLarge`.
     pub fn supply(&mut self, path: &str, document: Option<Vec<u8>>) -> Result<()> {
         let Some(purpose) = self.needed.shift_remove(path) else {

@@ -80,7 +80,7 @@ pub trait Provider {
     }
 
     /// Returns the identifier of what a create with these properties would overwrite: see
-    /// [`crate::services::has_existence_check`].
+    /// `services::has_existence_check`.
     fn find_existing<'a>(
         &'a self,
         _type_name: &'a ResourceType,

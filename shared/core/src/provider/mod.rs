@@ -1,5 +1,5 @@
 //! A provider creates, reads, updates and deletes resources. [`choose`] decides which one is responsible for a resource or a call.
-//! The planner and the engine then ask for its [capabilities], and call it through [`Provider`].
+//! The planner and the engine then ask for its capabilities, and call it through [`Provider`].
 //!
 //! The function `provision` implements the providers for AWS, and the simulation for a cloud in memory.
 

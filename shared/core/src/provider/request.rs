@@ -51,7 +51,7 @@ pub struct Intent {
     /// It is empty if the read has found nothing by other properties, so that any identifier is new.
     pub unused_name: Option<PhysicalId>,
     /// For a create that a service may answer with the latest resource that exists, the identifier of that one before the first
-    /// try. See [`services::may_return_latest`].
+    /// try. See `services::may_return_latest`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<PhysicalId>,
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.

@@ -2,7 +2,7 @@
 //! region, each with the `ETag` of its record.
 //!
 //! A listing of the state bucket returns the current `ETag` of every record. So a scan reads only the records
-//! that have changed since they were extracted. Extracts from another version of the [`EXTRACTOR`] are not used.
+//! that have changed since they were extracted. Extracts from another version of the `EXTRACTOR` are not used.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,7 +184,7 @@ pub struct UnindexedRecord {
 }
 
 impl References {
-    /// Reads the document. Returns `None` if it is invalid or from another [`EXTRACTOR`]. Then it is created again.
+    /// Reads the document. Returns `None` if it is invalid or from another `EXTRACTOR`. Then it is created again.
     pub fn parse(body: &[u8], region: &Region) -> Option<Self> {
         let document: Document<'_> = serde_json::from_slice(body).ok()?;
         if document.extractor != EXTRACTOR || document.region != region.as_str() {

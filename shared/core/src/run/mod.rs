@@ -21,7 +21,7 @@
 //! | [`steps::finish`] | `result.json` | the outcome of the run, and the output of its execution |
 //!
 //! [`plan`] makes and judges the plan of a whole run, from the [plans of its stacks](crate::stack_plan). The other modules have one feature
-//! each, such as [`rollback`], [`moves`] or [`pruning`].
+//! each, such as [`rollback`], [`moves`] or `pruning`.
 //!
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 

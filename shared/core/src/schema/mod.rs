@@ -6,8 +6,8 @@
 //! scalars to the types that a schema wants.
 //!
 //! Some facts are in no schema. They come from [`crate::resource_types`]: what `Ref` returns
-//! ([`reference`](fn@reference)), how resources are named ([`physical_name`]), which attributes are secrets
-//! that AWS generates ([`minted_secrets`]), and for which types Cloud Control serves only the parts
+//! ([`reference`](fn@reference)), how resources are named (`physical_name`), which attributes are secrets
+//! that AWS generates (`minted_secrets`), and for which types Cloud Control serves only the parts
 //! ([`expand()`]).
 
 use std::borrow::Cow;
@@ -112,7 +112,7 @@ pub struct TypeSchema {
     pub delete_then_create: bool,
     /// Where the type has its tags, or `None` if it has none.
     pub tagging: Option<Tagging>,
-    /// The rule for the optional name, if cdkd sets it; see [`physical_name`].
+    /// The rule for the optional name, if cdkd sets it; see `physical_name`.
     pub name: Option<NameRule>,
     /// The types of scalars; see [`coerce`](fn@coerce).
     pub shapes: Shapes,

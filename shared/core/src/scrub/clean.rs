@@ -117,7 +117,7 @@ struct DocumentStack {
 }
 
 impl CleanStacks {
-    /// Reads the document. Returns `None` if it is invalid or from another [`EXAMINER`]. Then everything is examined.
+    /// Reads the document. Returns `None` if it is invalid or from another `EXAMINER`. Then everything is examined.
     pub fn parse(body: &[u8], region: &Region) -> Option<Self> {
         let document: Document = serde_json::from_slice(body).ok()?;
         if document.examiner != EXAMINER || document.region != *region {

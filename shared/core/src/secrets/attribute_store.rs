@@ -112,7 +112,7 @@ pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
     Some(Secret { minted: Some(minted), ..Secret::own(MASK) })
 }
 
-/// Returns the text of a secret that [`in_base64`] has made.
+/// Returns the text of a secret that `in_base64` has made.
 pub fn text_to_encode(secret: &Secret) -> Option<Text> {
     let minted = secret.minted.as_ref().filter(|minted| minted.type_name == BASE64)?;
     Node::from_document(&minted.identifier.parse().ok()?).ok()?.scalar_text()

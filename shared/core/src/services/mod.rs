@@ -8,7 +8,7 @@
 //! Cloud Control does not support some types at all. For these, the service is the only way
 //! ([`is_only_way`]).
 //!
-//! Each type has a file, in which its calls stand in their order as plain code. [`Calls::call`] returns the
+//! Each type has a file, in which its calls stand in their order as plain code. `Calls::call` returns the
 //! response if it is known already. Otherwise the code ends with the request, and runs again from its
 //! beginning with one more response. So it is a pure function, and a run that died in the middle carries out
 //! the same calls again.
@@ -96,7 +96,7 @@ pub struct Task<'t> {
     pub desired: &'t Value,
     /// Whether the task may have been begun before, by a call that was not answered.
     pub again: bool,
-    /// What [`next_of_existence_check`] has found before the first try of a create that [`may_return_latest`].
+    /// What [`next_of_existence_check`] has found before the first try of a create that `may_return_latest`.
     pub latest: Option<&'t str>,
     /// The value of the tag `cdkd:token`. It tells whether a resource was made by an earlier try of the same create.
     pub mark: &'t str,

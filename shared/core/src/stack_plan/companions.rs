@@ -1,4 +1,4 @@
-//! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (requirement P35).
+//! Decides whether the handler of a companion is asked to delete (requirement P35).
 //!
 //! A companion is a custom resource that works on another resource, its target. The one for `autoDeleteObjects` empties its bucket
 //! when it is deleted, which must not happen if the bucket stays.

@@ -22,7 +22,7 @@ use crate::template::DeletionPolicy;
 /// What [`Step::why`] says of a resource that makes room for the one of the earlier deploy.
 pub(super) const ROLLBACK: &str = "the rollback";
 
-/// The [identities](identity_of) of the resources of an earlier deploy, by their ids.
+/// The identities of the resources of an earlier deploy, by their ids.
 pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 
 /// Returns what tells a resource from all others of its region, whatever is updated and wherever it moves.

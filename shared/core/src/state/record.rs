@@ -279,7 +279,7 @@ impl Record {
     /// Reads a record.
     ///
     /// # Errors
-    /// Returns `UnsupportedStateVersion` for a version above [`CURRENT_VERSION`], so that such a record is
+    /// Returns `UnsupportedStateVersion` for a version above `CURRENT_VERSION`, so that such a record is
     /// never overwritten, and `InvalidState` for anything that is not a record.
     pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
         Self::parse_up_to(CURRENT_VERSION, body, key)

@@ -163,7 +163,7 @@ pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
     error.detail("changedStack", json!(key))
 }
 
-/// Returns the first stack of which an error, or a part of it, [says so](with_changed_stack).
+/// Returns the first stack of which an error, or a part of it, says so.
 pub fn changed_stack(error: &Error) -> Option<RecordKey> {
     let details = error.details();
     let mut parts = details.get("errors").and_then(Value::as_array).into_iter().flatten();

@@ -27,7 +27,7 @@ pub enum Timing {
     BeforeHandshake,
 }
 
-/// What [`judge`](super::judge) and [`RunPlan::views`] need.
+/// What [`judge`](super::judge()) and [`RunPlan::views`] need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredReads {
     /// Whether the records of all regions are needed.

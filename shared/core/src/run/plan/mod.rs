@@ -1,6 +1,6 @@
 //! The plan of a whole run: its stacks, why each is there, their steps, and the edges between them.
 //!
-//! [`RunPlanner`] makes that of a deploy, and [`RunPlan::for_destroy`] that of a destroy. [`judge`] returns all that speaks against it.
+//! [`RunPlanner`] makes that of a deploy, and [`RunPlan::for_destroy`] that of a destroy. [`judge()`] returns all that speaks against it.
 //! A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ only in what they do with the verdict. Everything
 //! that people and the review function see is made from [`RunPlan::views`].
 //!

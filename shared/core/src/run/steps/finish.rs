@@ -171,7 +171,7 @@ pub struct RunResult {
     pub stacks: Vec<StackResult>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
-    /// The key of the page that shows where the time went ([`timeline`]). Only runs that did anything have one.
+    /// The key of the page that shows where the time went (`timeline`). Only runs that did anything have one.
     pub timeline: Option<String>,
     /// Only in a dry run: the plans as text ([`crate::stack_plan::view`]).
     pub shown: Option<Vec<crate::stack_plan::view::StackView>>,

@@ -27,7 +27,7 @@ const STRUCTURE: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 
 /// Masks in the views of a run each earlier value that is a secret now in any of them. Call it after
-/// [`name_imports`](super::name_imports), which may show that an import is a secret.
+/// `name_imports`, which may show that an import is a secret.
 pub fn mask_secrets(views: &mut [StackView]) {
     let mut plaintexts = of_moved_outputs(views);
     for view in &mut *views {
