@@ -47,6 +47,16 @@ def handler(event, context):
         cfnresponse.send(event, context, 'FAILED', {}, name, reason=str(error))
 `;
 
+// It returns the password that the checks search for in all that cdkd stores.
+const LICENCE_HANDLER = `import boto3, cfnresponse, json
+def handler(event, context):
+    data = {}
+    if event['RequestType'] != 'Delete':
+        settings = json.loads(boto3.client('secretsmanager').get_secret_value(SecretId='settings')['SecretString'])
+        data['Key'] = f"{event['ResourceProperties']['Edition']} {settings['password']}"
+    cfnresponse.send(event, context, 'SUCCESS', data, 'licence', noEcho=True)
+`;
+
 const handlerCode = (number) => `import json, os, release
 def handler(event, context):
     if event.get('ask') == 'tables':
@@ -238,6 +248,16 @@ class Shop extends cdk.Stage {
       const seed = new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties });
       seed.node.addDependency(seeder);
       new cdk.CfnOutput(stack, "Receipt", { value: seed.getAttString("Receipt") });
+    }
+
+    if (state.licence) {
+      const issuer = new lambda.Function(stack, "Issuer", inline(LICENCE_HANDLER));
+      issuer.addToRolePolicy(new iam.PolicyStatement({ actions: ["secretsmanager:GetSecretValue"], resources: ["*"] }));
+      const licence = new cdk.CustomResource(stack, "Licence", {
+        resourceType: "Custom::Licence", serviceToken: issuer.functionArn, properties: { Edition: state.licence },
+      });
+      licence.node.addDependency(issuer);
+      new ssm.StringParameter(stack, "LicenceKey", { stringValue: licence.getAttString("Key") });
     }
 
     const nested = new cdk.NestedStack(stack, "Operations");
