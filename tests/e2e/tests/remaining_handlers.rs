@@ -169,6 +169,34 @@ fn an_address_that_gets_a_password_in_an_update_is_hidden() {
 }
 
 #[test]
+fn a_deploy_that_leaves_remaining_resources_alone_does_not_wait_for_cloudformation() {
+    let world = world();
+    let name = "RemainsIdle";
+    let handler = Handler::new(&world, "remains-idle", |event| Some(success(event, "thing", &json!({}))));
+    let token = relay(&world, name, &handler);
+    let template = |text: &str| {
+        let thing = json!({ "Type": "Custom::Thing", "Properties": { "ServiceToken": token } });
+        json!({ "Resources": { "Thing": thing, "Other": setting(&json!(text)) } })
+    };
+    create(&world, name, &template("one"));
+    take_over(&world, name);
+    world.deploy(Stack::new(name, &template("two")));
+
+    let proxy = world.aws.fault_proxy();
+    let mark = proxy.last();
+    world.deploy(Stack::new(name, &template("three")));
+
+    assert_eq!(value(&world, name, "Other"), "three");
+    let of_provision =
+        proxy.log(mark).into_iter().filter(|request| request.function.as_deref() == Some("cdkd-provision"));
+    let operations: Vec<String> = of_provision.map(|request| request.operation).collect();
+    assert!(
+        !operations.is_empty() && operations.iter().all(|operation| !operation.contains("Stack")),
+        "{operations:?}"
+    );
+}
+
+#[test]
 fn a_change_passes_through_a_chain_of_remaining_resources() {
     let world = world();
     let name = "RemainsChained";
