@@ -90,6 +90,8 @@ mod tests {
             ("FSx::Volume", json!({ "OpenZFSConfiguration": { "ReadOnly": true } }), None),
             ("FSx::Volume", json!({ "OpenZFSConfiguration": { "Options": [WITH_CHILDREN] } }), Some(true)),
             ("MemoryDB::Cluster", json!({ "FinalSnapshotName": "last" }), Some(false)),
+            // `DeleteCluster` has this parameter (Amazon MemoryDB API Reference), so the handler may need it.
+            ("MemoryDB::Cluster", json!({ "MultiRegionClusterName": "world" }), Some(false)),
         ] {
             assert_eq!(
                 find(type_name, properties).map(|delete| delete.has_fallback()),
@@ -98,6 +100,24 @@ mod tests {
             );
         }
         assert_eq!(delete_use("OfALaterSchema"), DeleteUse::Needed);
+    }
+
+    #[test]
+    fn a_deployment_needs_a_stack_only_while_it_serves_the_stage_that_it_names() {
+        const IN_USE: &str = "Active stages pointing to this deployment must be moved or deleted";
+        let after_refusal = |properties: &Value, message: &str| {
+            let mut state = ResourceState::new("AWS::ApiGateway::Deployment", "id");
+            state.set_properties(properties.clone());
+            DeleteWithTemplate::after_refusal(&state, message)
+        };
+        let with_stage = json!({ "RestApiId": "api", "StageName": "prod" });
+
+        let delete = after_refusal(&with_stage, IN_USE).unwrap();
+        assert_eq!(delete.options, ["StageName"]);
+        assert_eq!(delete.properties, with_stage);
+
+        assert!(after_refusal(&with_stage, "Too Many Requests").is_none());
+        assert!(after_refusal(&json!({ "RestApiId": "api" }), IN_USE).is_none());
     }
 
     #[test]
