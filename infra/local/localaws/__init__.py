@@ -11,13 +11,14 @@ def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, alarms, api_stages, async_retries, backfills, bucket_lifecycle, bucket_policies,
                    cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
-                   delete_handlers, denials, durations, ec2, ecr,
+                   delete_handlers, delete_options, denials, durations, ec2, ecr,
                    event_source_mappings, events, exports, expressions, failing_patches, function_logs, functions,
                    generated_secrets, guardrails, handler_roles, iam, id_formats, imported_resources,
                    inactive_functions, invented_types, kms, lambda_permissions, lambda_versions, lingering, macros,
-                   property_values, provisioners, quotas, rds, recent, record_sets, rest_apis, rollback_triggers,
-                   rotation, runtimes, s3, security_group_rules, signatures, sns, speed, sqs, ssm, stack_outputs,
-                   stack_parameters, stack_policy, stepfunctions, sts, update_refusals, validation, waits)
+                   neptune, property_values, provisioners, quotas, rds, recent, record_sets, rest_apis,
+                   rollback_triggers, rotation, runtimes, s3, security_group_rules, signatures, sns, speed, sqs, ssm,
+                   stack_outputs, stack_parameters, stack_policy, stepfunctions, sts, update_refusals, validation,
+                   waits)
 
     speed.install()
     provisioners.install()
@@ -61,6 +62,8 @@ def install() -> None:
     imported_resources.install()
     invented_types.install()
     delete_handlers.install()
+    delete_options.install()
+    neptune.install()
     exports.install()
     stack_outputs.install()
     stack_parameters.install()

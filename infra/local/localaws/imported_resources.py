@@ -14,6 +14,8 @@ from . import admin, cloudcontrol, schemas
 Json = dict[str, Any]
 
 _LONGEST_POLICY = 16_384
+#: The types whose physical id is ``name|id|scope`` (AWS CloudFormation Template Reference, "Ref" of each type).
+_WAF_TYPES = ("AWS::WAFv2::IPSet", "AWS::WAFv2::RegexPatternSet", "AWS::WAFv2::RuleGroup")
 
 
 def record_of_import(stack: Json, logical_id: str, physical_id: str) -> Json | None:
@@ -80,7 +82,14 @@ def install() -> None:
     from ministack.services.cloudformation.helpers import _error, _p
 
     import_all, update = changesets._import_resources_async, stacks._update_resource
+    import_one = changesets._import_resource
     set_policy = cloudformation._ACTION_HANDLERS["SetStackPolicy"]
+
+    def import_with_physical_id(type_name: str, identifier: dict[str, str]) -> tuple[str, Json]:
+        physical_id, attributes = import_one(type_name, identifier)
+        if type_name in _WAF_TYPES:
+            physical_id = "|".join(identifier[name] for name in ("Name", "Id", "Scope"))
+        return physical_id, attributes
 
     async def import_and_note(change_set: Json, stack: Json, is_new: bool) -> None:
         await import_all(change_set, stack, is_new)
@@ -111,5 +120,6 @@ def install() -> None:
         return set_policy(params)
 
     changesets._import_resources_async = import_and_note
+    changesets._import_resource = import_with_physical_id
     stacks._update_resource = update_imported
     cloudformation._ACTION_HANDLERS["SetStackPolicy"] = set_short_policy
