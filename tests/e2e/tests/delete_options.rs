@@ -5,7 +5,8 @@
 use cdkd_e2e::{Stack, World, says, world, world_of_cloud_control, world_with_time_limit};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
-use serde_json::json;
+use http::Method;
+use serde_json::{Value, json};
 
 use crate::lifecycle::resources::resource;
 use crate::single_resource_stacks::single_resource_stacks;
@@ -20,6 +21,14 @@ fn deploy_namespace<'w>(world: &'w World, stack: &str) -> impl Fn() -> bool + 'w
 
     let request = json!({ "TypeName": NAMESPACE, "Identifier": name });
     move || world.aws.api().json(Json::CloudControl, "GetResource", &request).is_ok()
+}
+
+/// Returns the identifiers that Cloud Control lists for a type.
+fn identifiers(world: &World, type_name: &str) -> Vec<String> {
+    let request = json!({ "TypeName": type_name });
+    let found = world.aws.api().json(Json::CloudControl, "ListResources", &request).unwrap();
+    let resources = found["ResourceDescriptions"].as_array().unwrap();
+    resources.iter().map(|resource| resource["Identifier"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
@@ -95,4 +104,114 @@ fn a_database_that_is_to_be_destroyed_leaves_no_snapshot() {
     world.deploy(Stack::with(name, &resources));
     world.destroy(name);
     assert_eq!(kinds.map(count), before);
+}
+
+#[test]
+fn the_options_of_a_template_take_effect_in_its_deletes() {
+    const QUERY: &str = "AWS::Athena::NamedQuery";
+    let world = world();
+    let api = world.aws.api();
+    let name = "DeleteEffects";
+    let (own, last) = ("delete-effects", "delete-effects-last");
+    let memory = json!({
+        "ClusterName": own, "NodeType": "db.t4g.small", "ACLName": "open-access", "FinalSnapshotName": last,
+    });
+    let cache = json!({ "ServerlessCacheName": own, "Engine": "valkey", "FinalSnapshotName": last });
+    let addon = json!({ "ClusterName": own, "AddonName": "coredns", "PreserveOnDelete": true });
+    let resources = json!({
+        "Namespace": resource(NAMESPACE, &json!({ "NamespaceName": own, "FinalSnapshotName": last })),
+        "Memory": resource("AWS::MemoryDB::Cluster", &memory),
+        "Cache": resource("AWS::ElastiCache::ServerlessCache", &cache),
+        "Addon": resource("AWS::EKS::Addon", &addon),
+        "Group": resource("AWS::Athena::WorkGroup", &json!({ "Name": own, "RecursiveDeleteOption": true })),
+    });
+    world.deploy(Stack::with(name, &resources));
+
+    // Somebody saves a query in the work group, which the template does not know.
+    let query = json!({ "WorkGroup": own, "Database": "shop", "QueryString": "SELECT 1" });
+    let request = json!({ "TypeName": QUERY, "DesiredState": query.to_string() });
+    let queries_before = identifiers(&world, QUERY);
+    api.json(Json::CloudControl, "CreateResource", &request).unwrap();
+    assert_eq!(identifiers(&world, QUERY).len(), queries_before.len() + 1);
+
+    world.destroy(name);
+    for type_name in [
+        "AWS::RedshiftServerless::Snapshot",
+        "AWS::MemoryDB::Snapshot",
+        "AWS::ElastiCache::ServerlessCacheSnapshot",
+    ] {
+        let snapshots = identifiers(&world, type_name);
+        assert!(snapshots.iter().any(|snapshot| snapshot.ends_with(last)), "{type_name}: {snapshots:?}");
+    }
+    let preserved = api.plain(Method::GET, "/_local/preserved-addons", &[]).unwrap().text();
+    assert!(preserved.contains("delete-effects|coredns"), "{preserved}");
+    assert_eq!(identifiers(&world, QUERY), queries_before);
+    assert_eq!(single_resource_stacks(&world, name), [""; 0]);
+}
+
+#[test]
+fn a_configuration_in_use_stays_until_its_template_bypasses_the_protection() {
+    let world = world();
+    let api = world.aws.api();
+    let name = "DeleteProtected";
+    let stack = |check: &str| {
+        let environment =
+            json!({ "ApplicationId": { "Ref": "App" }, "Name": "live", "DeletionProtectionCheck": check });
+        let mut profile = environment.clone();
+        profile["LocationUri"] = json!("hosted");
+        let resources = json!({
+            "App": resource("AWS::AppConfig::Application", &json!({ "Name": name })),
+            "Environment": resource("AWS::AppConfig::Environment", &environment),
+            "Profile": resource("AWS::AppConfig::ConfigurationProfile", &profile),
+        });
+        Stack::with(name, &resources)
+    };
+    world.deploy(stack("APPLY"));
+
+    let application = world.physical_id(name, "App");
+    let paths = [("environments", "Environment"), ("configurationprofiles", "Profile")]
+        .map(|(kind, id)| format!("/applications/{application}/{kind}/{}", world.physical_id(name, id)));
+    let exists = |path: &String| api.rest_ok("appconfig", Method::GET, path, &[], &[]).is_ok();
+
+    // A client reads its configuration.
+    let request = json!({
+        "ApplicationIdentifier": name, "EnvironmentIdentifier": "live", "ConfigurationProfileIdentifier": "live",
+    });
+    let body = request.to_string();
+    let response =
+        api.rest_ok("appconfig", Method::POST, "/configurationsessions", &[], body.as_bytes()).unwrap();
+    let session: Value = serde_json::from_str(&response.text()).unwrap();
+    let token = session["InitialConfigurationToken"].as_str().unwrap();
+    api.rest_ok("appconfig", Method::GET, &format!("/configuration?configuration_token={token}"), &[], &[])
+        .unwrap();
+
+    says(&world.try_destroy(&[name]).refused("ProvisioningFailed"), &["Deletion protection"]);
+    assert!(paths.iter().all(exists));
+
+    world.deploy(stack("BYPASS"));
+    world.destroy(name);
+    assert!(!paths.iter().any(exists));
+    assert_eq!(single_resource_stacks(&world, name), [""; 0]);
+}
+
+#[test]
+fn a_cluster_of_neptune_leaves_a_snapshot_only_if_its_policy_asks_for_one() {
+    const CLUSTER: &str = "AWS::Neptune::DBCluster";
+    let world = world();
+    let name = "DeleteGraphs";
+    let clusters = [("Delete", "graph-without-snapshot", 0), ("Snapshot", "graph-with-snapshot", 1)];
+    let mut resources = json!({});
+    for (policy, cluster, _) in clusters {
+        resources[policy] = resource(CLUSTER, &json!({ "DBClusterIdentifier": cluster }));
+        resources[policy]["DeletionPolicy"] = json!(policy);
+    }
+    world.deploy(Stack::with(name, &resources));
+    world.destroy(name);
+
+    for (policy, cluster, snapshots) in clusters {
+        let filter = [("DBClusterIdentifier", cluster)];
+        let found = world.aws.api().query(Query::Rds, "DescribeDBClusterSnapshots", &filter).unwrap();
+        assert_eq!(found.all("DBClusterSnapshots/DBClusterSnapshot").len(), snapshots, "{policy}");
+        assert!(!identifiers(&world, CLUSTER).contains(&cluster.to_owned()), "{policy}");
+    }
 }
