@@ -26,6 +26,7 @@ use crate::address::StackPath;
 use crate::error::{Code, Error, Kind, Result, TemplateLocation};
 use crate::json::to_utf8;
 use crate::name::Account;
+use crate::state::tree::NESTED;
 use crate::template::{Links, ParameterSources, Template, links, yaml};
 use crate::text::several;
 
@@ -59,7 +60,7 @@ enum Purpose {
     Document(String),
     /// It is a template of the selected stack with this name and this label.
     Template { name: String, label: String },
-    /// It is the template of a stack that is not selected, but may export what a selected one imports.
+    /// It belongs to a stack that is not selected, but may export what a selected one imports.
     Candidate,
     /// It is the report of the policy validation, which the assembly does not have to contain.
     Report,
@@ -394,11 +395,26 @@ impl AssemblyReader {
     /// Requests the templates of stacks that may export what a selected one imports.
     fn request_candidate_templates(&mut self, selector: &StackSelector, candidates: &[usize]) {
         for stack in candidates.iter().filter_map(|n| selector.assembly.stacks.get(*n)) {
-            let path = &stack.artifact.template;
-            if !self.documents.contains_key(path) && !self.missing.contains(path) {
-                self.needed.insert(path.clone(), Purpose::Candidate);
+            for path in self.documents_with_exports(stack) {
+                if !self.documents.contains_key(&path) && !self.missing.contains(&path) {
+                    self.needed.insert(path, Purpose::Candidate);
+                }
             }
         }
+    }
+
+    /// Returns the documents that tell what a stack exports, as far as those that were read lead to them.
+    fn documents_with_exports(&self, stack: &AssemblyStack) -> Vec<String> {
+        let root = &stack.artifact.template;
+        let mut paths = vec![root.clone()];
+
+        let nests = |template: &Vec<u8>| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
+        if self.documents.get(root).is_some_and(nests) {
+            paths.extend(stack.asset_manifests.iter().cloned());
+            // What is wrong with a nested stack is reported only if its parent is selected.
+            paths.extend(self.nested_templates(stack).map(|(_, unread)| unread).unwrap_or_default());
+        }
+        paths
     }
 
     /// Passes the links of these stacks to the selector, unless it has them.
@@ -422,8 +438,8 @@ impl AssemblyReader {
             sources(self.request.parameters.for_stack(artifact.names()), artifact.parameters.clone());
         let pseudo = pseudo(&key, &self.request.account, &artifact.notification_arns);
         let mut all = links(&template, &sources, &pseudo);
-        // The templates that are nested in a stack are read only if the stack is selected.
-        let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).ok()?;
+
+        let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).unwrap_or_default();
         for (path, nested) in nested {
             let key = path.record_key(&key);
             let Ok(template) = Template::parse(&without_includes(&nested.template), key.stack.as_str())
@@ -640,6 +656,25 @@ mod tests {
         }
         let exclusively = Request { exclusively: true, ..request(&["Web"]) };
         assert_eq!(rounds(&app, exclusively).0, ["manifest.json", "Web.json"]);
+    }
+
+    #[test]
+    fn e13_the_exports_and_imports_of_nested_stacks_bring_stacks_into_a_run() {
+        let parent_of = |file: &str| json!({"Resources": {"Child": {"Type": NESTED, "Metadata": {"aws:asset:path": file}}}});
+        let grandchild = json!({
+            "Resources": {"Topic": {"Type": "AWS::SNS::Topic"}},
+            "Outputs": {"Url": {"Value": {"Fn::ImportValue": "db"}, "Export": {"Name": "api"}}},
+        });
+        let app = linked_app(&["Web imports:api", "Api", "Db exports:db", "Broken", "Unsafe"])
+            .with("Api.json", &parent_of("child.json"))
+            .with("child.json", &parent_of("grandchild.json"))
+            .with("grandchild.json", &grandchild)
+            .with("Broken.json", &parent_of("absent.json"))
+            .with("Unsafe.json", &parent_of("../outside.json"));
+
+        let selection = open(&app, request(&["Web"])).unwrap();
+        let names: Vec<&str> = selection.stacks.iter().map(|stack| stack.name.as_str()).collect();
+        assert_eq!(names, ["Db", "Api", "Web"]);
     }
 
     #[test]
