@@ -10,6 +10,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
 use cdkd_core::assets::bucket_policy::with_tls_only;
+use cdkd_core::name::Region;
 use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::text::several;
 use cdkd_http::Failure;
@@ -374,8 +375,14 @@ impl Client {
         format!("{host}/{key}")
     }
 
+    /// Returns a driver for one operation on a stack. Its token tells whether a request has arrived whose response was lost.
+    pub(crate) fn stack_driver(&self, region: &Region, stack: &str) -> StackDriver {
+        StackDriver::new(&self.config, region, stack)
+            .with_client_token(&format!("cdkd-{}", uuid::Uuid::new_v4()))
+    }
+
     fn driver(&self, stack: &str) -> StackDriver {
-        StackDriver::new(&self.config, &self.region, stack)
+        self.stack_driver(&self.region, stack)
     }
 
     async fn deploy_stack(

@@ -46,10 +46,13 @@ fn an_interrupted_installation_under_guardrails_is_finished() {
         "AccessDenied",
         "denied",
     ));
+    let losses = ["CreateStack", "UpdateStack"]
+        .map(|action| world.rule(FaultRule::on("cloudformation", action).times(1).drop_after()));
     let said = install(&guarded).refuses("NoCredentials");
     assert!(said.contains("may accept requests without TLS"), "{said}");
     drop((interruption, no_policy));
     install(&["--tag", "cost=1"]).shows("is installed");
+    assert_eq!(losses.map(|loss| loss.fired()), [1; 2], "a lost response fails no installation");
     assert!(api.bucket_exists(&format!("cdkd-assets-{ACCOUNT}-{REGION}")).unwrap());
 
     let stack = api.query(Query::CloudFormation, "DescribeStacks", &[("StackName", "cdkd")]).unwrap();

@@ -132,16 +132,20 @@ fn an_invocation_that_only_reads_is_sent_again_long_before_its_time_limit() {
 }
 
 #[test]
-fn a_release_goes_on_if_the_response_to_its_import_is_lost() {
+fn a_release_goes_on_if_the_responses_to_its_changes_are_lost() {
     let world = world();
     let name = "LostImport";
     world.deploy(Stack::with(name, &json!({ "Jobs": { "Type": "AWS::SQS::Queue" } })));
-    let loss = world.rule(FaultRule::on("cloudformation", "ExecuteChangeSet").times(1).drop_after());
+    let losses = ["CreateChangeSet", "ExecuteChangeSet", "UpdateStack"]
+        .map(|action| world.rule(FaultRule::on("cloudformation", action).times(1).drop_after()));
 
     let mut command = world.aws.api().cdkdctl().unwrap();
     command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
     Said::of(command.args(["release", name, "--yes"])).shows(name);
-    assert_eq!(loss.fired(), 1);
+    assert_eq!(losses.map(|loss| loss.fired()), [1; 3]);
+
+    let stack = world.aws.api().query(Query::CloudFormation, "DescribeStacks", &[("StackName", name)]);
+    assert_eq!(stack.unwrap().get("Stacks/member/StackStatus"), Some("UPDATE_COMPLETE"));
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 impl ReleasedStack<'_> {
     pub(super) fn driver(&self) -> StackDriver {
-        StackDriver::new(&self.client.config, &self.region, &self.name)
+        self.client.stack_driver(&self.region, &self.name)
     }
 
     /// Returns the stack, or `None` if there is no such stack.

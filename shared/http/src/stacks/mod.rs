@@ -103,7 +103,7 @@ impl StackDriver {
         self.begin("ContinueUpdateRollback", Form::new()).await.map(drop)
     }
 
-    /// Returns the id of the change set.
+    /// Returns the id of the change set, or its name if the response with the id was lost.
     pub async fn create_change_set(
         &self,
         name: &str,
@@ -115,8 +115,13 @@ impl StackDriver {
         form.push(field("ChangeSetName", name));
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
 
-        let created = self.ask("CreateChangeSet", form).await?;
-        Ok(created["Id"].as_str().unwrap_or(name).to_owned())
+        match self.ask("CreateChangeSet", form).await {
+            Ok(created) => Ok(created["Id"].as_str().unwrap_or(name).to_owned()),
+            Err(failure) if failure.follows_lost_response && failure.code == "AlreadyExistsException" => {
+                Ok(name.to_owned())
+            }
+            Err(failure) => Err(failure),
+        }
     }
 
     pub async fn execute_change_set(&self, name: &str) -> Result<(), Failure> {
@@ -155,8 +160,20 @@ impl StackDriver {
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
         form.extend(self.client_token.iter().map(|token| field("ClientRequestToken", token)));
 
-        let begun = self.ask(action, form).await?;
-        Ok(begun["StackId"].as_str().unwrap_or(&self.stack).to_owned())
+        match self.ask(action, form).await {
+            Ok(begun) => Ok(begun["StackId"].as_str().unwrap_or(&self.stack).to_owned()),
+            Err(failure) if failure.follows_lost_response => self.begun_with_token().await.ok_or(failure),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns the id of the stack if an earlier try has begun its last operation. All events of an operation have its token.
+    async fn begun_with_token(&self) -> Option<String> {
+        let token = self.client_token.as_deref()?;
+        let response = self.ask("DescribeStackEvents", Form::new()).await.ok()?;
+
+        let newest = &response["StackEvents"][0];
+        newest["StackId"].as_str().filter(|_| newest["ClientRequestToken"] == token).map(str::to_owned)
     }
 
     async fn ask(&self, action: &str, form: Form) -> Result<Value, Failure> {
