@@ -6,8 +6,7 @@ use cdkd_core::provider::temporary_stack::{CANNOT_IMPORT, TemporaryStack};
 use cdkd_core::provider::{ProviderResult, refusal};
 use cdkd_core::services::Operation;
 use cdkd_http::Failure;
-use cdkd_http::stacks::{ChangeSetKind, StackMessage, StackSettings, UpdateOptions};
-use serde_json::json;
+use cdkd_http::stacks::{ChangeSetKind, ChangeSetState, StackMessage, StackSettings, UpdateOptions};
 
 use super::cloud_control::refused;
 use super::single_resource_stacks::SingleResourceStacks;
@@ -81,20 +80,18 @@ impl StackUpdate<'_> {
 
     async fn execute_change_set(&self) -> ProviderResult<()> {
         let name = &self.stack.name;
-        let found = self
-            .stacks
-            .ask("DescribeChangeSet", json!({ "StackName": name, "ChangeSetName": CHANGE_SET }))
-            .await;
-        let found = self.outcome(found, "describe")?;
-        if found["Status"] == "FAILED" {
-            let reason = found["StatusReason"].as_str().unwrap_or_default().to_owned();
-            return Err(refusal(CANNOT_IMPORT, &self.stacks.explain(name, Some(CHANGE_SET), reason).await));
-        }
+        let driver = self.stacks.driver(name);
 
-        if found["ExecutionStatus"] == "AVAILABLE" {
-            self.outcome(self.stacks.driver(name).execute_change_set(CHANGE_SET).await, "import into")?;
+        // The caller asks again, after it has noted the stage.
+        match self.outcome(driver.wait_for_change_set(CHANGE_SET, || false).await, "describe")? {
+            ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => {
+                self.outcome(driver.execute_change_set(CHANGE_SET).await, "import into")
+            }
+            ChangeSetState::Created(_) | ChangeSetState::Pending => Ok(()),
+            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
+                Err(refusal(CANNOT_IMPORT, &self.stacks.explain(name, Some(CHANGE_SET), reason).await))
+            }
         }
-        Ok(())
     }
 
     async fn update(&self) -> ProviderResult<()> {
