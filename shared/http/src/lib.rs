@@ -300,3 +300,37 @@ fn signature(config: &SdkConfig, service: &'static str) -> StaticRuntimePlugin {
     }
     StaticRuntimePlugin::new().with_config(layer.freeze()).with_runtime_components(parts)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Source: the endpoint rules of IAM in botocore.
+    #[test]
+    fn requests_to_iam_are_signed_for_one_region_of_each_partition() {
+        for (region, home) in [
+            ("eu-west-1", "us-east-1"),
+            ("cn-northwest-1", "cn-north-1"),
+            ("us-gov-east-1", "us-gov-west-1"),
+            ("us-iso-west-1", "us-iso-east-1"),
+            ("us-isob-west-1", "us-isob-east-1"),
+            ("eu-isoe-west-1", "eu-isoe-west-1"),
+            ("us-isof-east-1", "us-isof-south-1"),
+            ("eusc-de-east-1", "eusc-de-east-1"),
+        ] {
+            assert_eq!(home_of_iam(&region.parse().unwrap()).as_str(), home);
+        }
+    }
+
+    #[test]
+    fn a_host_has_the_domain_of_its_partition() {
+        for (region, host) in [
+            ("cn-north-1", "https://logs.cn-north-1.amazonaws.com.cn"),
+            ("eu-isoe-west-1", "https://logs.eu-isoe-west-1.cloud.adc-e.uk"),
+            ("us-isof-east-1", "https://logs.us-isof-east-1.csp.hci.ic.gov"),
+            ("eusc-de-east-1", "https://logs.eusc-de-east-1.amazonaws.eu"),
+        ] {
+            assert_eq!(endpoint(&SdkConfig::builder().build(), "logs", &region.parse().unwrap()), host);
+        }
+    }
+}
