@@ -7,8 +7,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use cdkd_e2e::has_secret;
-use cdkd_test_support::{ACCOUNT, Archive, Json, LocalAws, Options, REGION};
-use serde_json::json;
+use cdkd_test_support::{ACCOUNT, Archive, Json, LocalAws, Options, Query, REGION};
+use serde_json::{Value, json};
+
+use crate::cancel::wait_until;
 
 fn verify(aws: &LocalAws, arguments: &[&str]) -> Output {
     command(aws, arguments).output().unwrap()
@@ -34,33 +36,24 @@ fn the_sample_apps_live_and_leave_nothing() {
                 .unwrap();
         }
     }
-    let scenarios = [
-        "webapp",
-        "stopped",
-        "compared",
-        "references",
-        "assets",
-        "secret",
-        "slow",
-        "macros",
-        "updates",
-        "order",
-    ];
+    let scenarios =
+        ["webapp", "stopped", "compared", "references", "assets", "secret", "macros", "updates", "order"];
     let only = format!("{},literals", scenarios.join(","));
     let output = verify(&aws, &["--stack-prefix", "Try", "--yes", "--only", &only]);
     assert!(output.status.success(), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("resources: queues, topics") && said.contains("`slow` costs more"), "{said}");
+    assert!(said.contains("resources: queues, topics") && said.contains("`--only slow` tries"), "{said}");
     let report = std::fs::read_to_string(aws.folder().join("cdkd-verify.md")).unwrap();
     for scenario in scenarios {
         let row = report.lines().find(|line| line.contains(&format!("{scenario}: passed"))).unwrap();
-        assert_eq!(row.trim().matches(" s").count(), 4, "a duration for each step: {row}");
+        assert_eq!(row.matches(" s (modelled ").count(), 4, "two durations for each step: {row}");
     }
     assert!(report.contains("literals: passed") && !report.contains(ACCOUNT), "{report}");
     let recorded =
         |prefix: &str| aws.api().list_objects(aws.state_bucket(), &format!("cdkd/{prefix}")).unwrap();
     assert_eq!(recorded("Try"), [""; 0]);
 
+    a_snapshot_is_found_after_the_slow_scenario(&aws);
     a_leak_is_found_in_each_kind_of_place(&aws);
 
     // Ctrl-C stops the run, and what it has made is destroyed.
@@ -83,6 +76,30 @@ fn the_sample_apps_live_and_leave_nothing() {
     let shown = String::from_utf8(output.stdout).unwrap();
     assert!(!output.status.success() && shown.contains("interrupted"), "{shown}");
     assert_eq!(recorded("Stop"), [""; 0]);
+}
+
+/// Takes a snapshot of the database while the app is deployed. Nothing else may be left.
+fn a_snapshot_is_found_after_the_slow_scenario(aws: &LocalAws) {
+    let mut command = command(aws, &["--stack-prefix", "Slow", "--yes", "--only", "slow", "--json"]);
+    let running = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    wait_until("a snapshot of the database is taken", || {
+        let found = aws.api().query(Query::Rds, "DescribeDBInstances", &[]).unwrap();
+        found.get("DBInstances/DBInstance/DBInstanceIdentifier").is_some_and(|database| {
+            let request = [("DBInstanceIdentifier", database), ("DBSnapshotIdentifier", "planted")];
+            aws.api().query(Query::Rds, "CreateDBSnapshot", &request).is_ok()
+        })
+    });
+
+    let output = running.wait_with_output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("`slow` costs more"), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let [slow, leftovers] = [0, 1].map(|row| &report["scenarios"][row]);
+    assert_eq!(slow["errors"], json!([]));
+    assert!(slow["modelledSeconds"]["deploy"].as_f64().unwrap() > 200.0, "{slow}");
+
+    let left: Vec<&str> = leftovers["errors"][0].as_str().unwrap().lines().skip(1).map(str::trim).collect();
+    assert!(!output.status.success());
+    assert_eq!(left, ["the snapshot \"planted\""]);
 }
 
 /// Writes the secret of the sample app where cdkd must not, while the app is deployed.
@@ -141,10 +158,11 @@ fn the_experiments_pass_and_what_is_left_is_named() {
     let output = verify(&aws, &["--yes", "--only", "handover,cancel,restore,closed,deletes"]);
     let report = || std::fs::read_to_string(aws.folder().join("cdkd-verify.md")).unwrap();
     assert!(output.status.success() && report().matches(": passed").count() == 6, "{}", report());
+    assert_eq!(report().matches(" s (modelled ").count(), 10, "two steps of each: {}", report());
 
     let template = json!({ "Resources": { "Queue": { "Type": "AWS::SQS::Queue" } } }).to_string();
     let request = [("StackName", "Left-over"), ("TemplateBody", &template)];
-    aws.api().query(cdkd_test_support::Query::CloudFormation, "CreateStack", &request).unwrap();
+    aws.api().query(Query::CloudFormation, "CreateStack", &request).unwrap();
     let output = verify(&aws, &["--yes", "--only", "restore", "--stack-prefix", "Left"]);
     assert!(!output.status.success() && report().contains("the stack Left-over"), "{}", report());
 }

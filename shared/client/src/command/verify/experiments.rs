@@ -71,7 +71,7 @@ impl Experiment {
         if matches!(self, Self::Literals | Self::Handover) {
             bench.create_in_cloudformation(bench.name(), &template).await?;
         } else {
-            bench.deploy(&template).await?;
+            bench.time("deploy", Box::pin(bench.deploy(&template))).await?;
         }
 
         match self {
@@ -102,7 +102,7 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
     let adopted = bench.model("Setting").await?["Value"].take();
 
     template["Resources"]["Custom"]["Properties"]["Round"] = json!("2");
-    bench.deploy(&template).await?;
+    bench.time("change", Box::pin(bench.deploy(&template))).await?;
     let updated = bench.model("Setting").await?["Value"].take();
     expect(updated != adopted, "the update has not passed on the new value of the handler")?;
 
@@ -160,6 +160,6 @@ async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()
 
 /// Athena deletes a group with a query only if it gets the option.
 async fn delete_with_option(bench: &Workbench<'_>) -> Result<()> {
-    let warnings = bench.run(Machine::Destroy, json!({})).await?["warnings"].to_string();
+    let warnings = bench.destroy().await?["warnings"].to_string();
     expect(!warnings.contains("RecursiveDeleteOption"), &warnings)
 }

@@ -6,14 +6,15 @@
 mod compare;
 mod experiments;
 mod leftovers;
+mod model;
 mod report;
 mod run;
 mod samples;
 mod scenarios;
 mod secret;
+mod timings;
 mod workbench;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use self::leftovers::Inventory;
 use self::report::{Report, Row};
 use self::run::ScenarioRun;
 use self::scenarios::{SCENARIOS, SLOW, Scenario};
+use self::timings::Timings;
 use self::workbench::Workbench;
 use crate::account::connect;
 use crate::config::Config;
@@ -103,32 +105,38 @@ impl Verify {
             let client = &client;
             let samples = &samples;
             let prefix = &self.stack_prefix;
-            let mut run = ScenarioRun {
+            let run = ScenarioRun {
                 client,
                 scenario,
                 samples,
                 prefix,
                 interrupted,
                 inventory: &inventory,
-                seconds: BTreeMap::new(),
-                modelled: None,
+                timings: Timings::default(),
             };
             // Whatever happens, nothing may be left.
             let errors = [Box::pin(run.all()).await.err(), run.clean_up().await.err()];
-            add(Row::new(scenario.name, run.seconds, errors).with_model(run.modelled));
+            add(Row::new(scenario.name, run.timings, errors));
         }
 
         for experiment in self.experiments().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
             let key = RecordKey::parse(&experiment.stack(&self.stack_prefix), client.region.as_str())?;
-            let mut bench = Workbench { client: &client, key, inventory: &inventory, created: Vec::new() };
+            let mut bench = Workbench {
+                client: &client,
+                key,
+                inventory: &inventory,
+                created: Vec::new(),
+                timings: Timings::default(),
+            };
 
             let began = Instant::now();
             let errors = [Box::pin(experiment.play(&mut bench)).await.err(), bench.clean_up().await.err()];
-            add(Row::new(experiment.name(), [("total", began.elapsed().as_secs_f32())].into(), errors));
+            bench.timings.note("total", began);
+            add(Row::new(experiment.name(), bench.timings, errors));
         }
 
         let left = inventory.search(&client, &self.stack_prefix).await;
-        add(Row::new("leftovers", BTreeMap::new(), [left.err(), None]));
+        add(Row::new("leftovers", Timings::default(), [left.err(), None]));
 
         report.was_interrupted = interrupted.load(Ordering::Relaxed);
         write(&self.report, &report.markdown())?;

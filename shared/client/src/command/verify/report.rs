@@ -1,6 +1,5 @@
 //! What `verify` has found, in a form that can be attached to a bug report.
 
-use std::collections::BTreeMap;
 use std::env::consts::{ARCH, OS};
 use std::path::Path;
 
@@ -8,47 +7,34 @@ use cdkd_client::{Client, Error, Installation};
 use serde::Serialize;
 use serde_json::json;
 
+use super::timings::Timings;
 use crate::show::person;
 
-/// The steps of a scenario that are timed, in their order.
-const STEPS: [&str; 5] = ["deploy", "unchanged", "change", "destroy", "total"];
+/// Explains the figures in parentheses.
+const ABOUT_MODEL: &str = "Modelled seconds are the work of AWS in the slowest stack of a step, by the durations of cdkd's emulator.";
 
 #[derive(Serialize)]
 pub struct Row {
     scenario: &'static str,
-    seconds: BTreeMap<&'static str, f32>,
-    #[serde(rename = "modelledSeconds", skip_serializing_if = "Option::is_none")]
-    modelled: Option<u64>,
+    #[serde(flatten)]
+    timings: Timings,
     errors: Vec<String>,
 }
 
 impl Row {
-    pub fn new(
-        scenario: &'static str,
-        seconds: BTreeMap<&'static str, f32>,
-        errors: [Option<Error>; 2],
-    ) -> Self {
+    pub fn new(scenario: &'static str, timings: Timings, errors: [Option<Error>; 2]) -> Self {
         Self {
             scenario,
-            seconds,
-            modelled: None,
+            timings,
             errors: errors.into_iter().flatten().map(|error| error.to_string()).collect(),
         }
     }
 
-    pub fn with_model(self, modelled: Option<u64>) -> Self {
-        Self { modelled, ..self }
-    }
-
     pub fn in_words(&self) -> String {
-        let steps =
-            STEPS.iter().filter_map(|step| Some(format!(", {step} {:.1} s", self.seconds.get(step)?)));
+        let steps = self.timings.in_words().map(|step| format!(", {step}"));
         let errors = self.errors.iter().flat_map(|error| error.lines()).map(|line| format!("\n    {line}"));
-        let model = self.modelled.map(|seconds| {
-            format!("\n    modelled: deploy {seconds} s, for the creates of its slowest stack")
-        });
         let outcome = if self.errors.is_empty() { "passed" } else { "failed" };
-        format!("{}: {outcome}{}", self.scenario, steps.chain(model).chain(errors).collect::<String>())
+        format!("{}: {outcome}{}", self.scenario, steps.chain(errors).collect::<String>())
     }
 }
 
@@ -100,7 +86,7 @@ impl Report {
         // Indented lines are code, so nothing in an error is taken for markup.
         let lines =
             lines.join("\n").replace('\n', "\n    ").replace(&format!("/{}", self.caller), "/<caller>");
-        without_accounts(&format!("# cdkdctl verify\n\n{}\n\n    {lines}\n", self.verdict()))
+        without_accounts(&format!("# cdkdctl verify\n\n{}\n\n    {lines}\n\n{ABOUT_MODEL}\n", self.verdict()))
     }
 }
 
@@ -116,7 +102,7 @@ fn without_accounts(text: &str) -> String {
 fn a_report_names_neither_an_account_nor_the_caller() {
     let denied =
         "arn:aws:sts::123456789012:assumed-role/admin/ada may not read cdkd-runs-210987654321-eu-west-1";
-    let rows = vec![Row::new("webapp", BTreeMap::new(), [Some(Error::new("AccessDenied", denied)), None])];
+    let rows = vec![Row::new("webapp", Timings::default(), [Some(Error::new("AccessDenied", denied)), None])];
     let report = Report { rows, was_interrupted: false, facts: Vec::new(), caller: "admin/ada".to_owned() };
     let expected = "arn:aws:sts::<account>:assumed-role/<caller> may not read cdkd-runs-<account>-eu-west-1";
     assert!(report.markdown().contains(expected) && !report.has_passed(), "{}", report.markdown());

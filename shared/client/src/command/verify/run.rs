@@ -8,13 +8,11 @@ use std::time::{Duration, Instant};
 use cdkd_archive::Archive;
 use cdkd_client::{Client, Error, Machine, Outcome, Result};
 use cdkd_core::Code;
-use cdkd_core::name::RecordKey;
-use cdkd_core::stack_plan::typical_seconds;
-use cdkd_core::state::Record;
 use serde_json::{Value, json};
 
 use super::leftovers::Inventory;
 use super::scenarios::{Course, Scenario};
+use super::timings::Timings;
 use super::{compare, secret};
 use crate::follow::now;
 use crate::settings::unusable;
@@ -33,13 +31,11 @@ pub struct ScenarioRun<'p> {
     pub prefix: &'p str,
     pub interrupted: &'p AtomicBool,
     pub inventory: &'p Inventory,
-    pub seconds: BTreeMap<&'static str, f32>,
-    /// How many seconds the creates of the slowest stack take, by the durations with which cdkd orders them.
-    pub modelled: Option<u64>,
+    pub timings: Timings,
 }
 
 impl ScenarioRun<'_> {
-    pub async fn all(&mut self) -> Result<()> {
+    pub async fn all(&self) -> Result<()> {
         let began = now();
         let app = self.upload(false).await?;
         match self.scenario.course {
@@ -50,8 +46,6 @@ impl ScenarioRun<'_> {
             }
         }
         for stack in self.scenario.stacks(self.prefix) {
-            let record = self.client.record(&RecordKey::parse(&stack, self.client.region.as_str())?).await?;
-            self.modelled = self.modelled.max(longest_chain(&record));
             self.inventory.note(self.client, &stack).await;
         }
 
@@ -66,7 +60,7 @@ impl ScenarioRun<'_> {
         Ok(())
     }
 
-    async fn deploy_in_both_ways(&mut self, app: &str) -> Result<()> {
+    async fn deploy_in_both_ways(&self, app: &str) -> Result<()> {
         let mut input = self.input(app);
         input["options"] = json!({ "serviceCalls": false });
         self.execute(Machine::Deploy, &input).await?.output()?;
@@ -84,7 +78,7 @@ impl ScenarioRun<'_> {
     }
 
     /// A stop counts only if it has left work for the next run.
-    async fn deploy_after_stop(&mut self, app: &str) -> Result<()> {
+    async fn deploy_after_stop(&self, app: &str) -> Result<()> {
         for pause in PAUSES_BEFORE_STOP {
             let was_stopped = self.stop_half_way(app, Duration::from_millis(pause)).await?;
             if was_stopped && self.timed("deploy", app).await? == "deployed" {
@@ -162,14 +156,14 @@ impl ScenarioRun<'_> {
     }
 
     /// Carries out a deploy, notes how long it took, and returns its outcome.
-    async fn timed(&mut self, step: &'static str, assembly: &str) -> Result<Value> {
-        let began = Instant::now();
-        let mut answer = self.execute(Machine::Deploy, &self.input(assembly)).await?.output()?;
-        self.seconds.insert(step, began.elapsed().as_secs_f32());
-        Ok(answer["outcome"].take())
+    async fn timed(&self, step: &'static str, assembly: &str) -> Result<Value> {
+        let input = self.input(assembly);
+        let run = Box::pin(self.execute(Machine::Deploy, &input));
+        let outcome = self.timings.time(step, self.client, &self.scenario.stacks(self.prefix), run).await?;
+        Ok(outcome.output()?["outcome"].take())
     }
 
-    async fn expect(&mut self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
+    async fn expect(&self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
         let outcome = self.timed(step, assembly).await?;
         if outcome == expected {
             return Ok(());
@@ -207,15 +201,15 @@ impl ScenarioRun<'_> {
         Error::of(Code::Interrupted, "the scenario was interrupted")
     }
 
-    pub async fn clean_up(&mut self) -> Result<()> {
+    pub async fn clean_up(&self) -> Result<()> {
         let stacks = self.scenario.stacks(self.prefix);
         for stack in &stacks {
             self.inventory.note(self.client, stack).await;
         }
 
-        let began = Instant::now();
-        let outcome = self.execute(Machine::Destroy, &json!({ "stacks": stacks })).await?;
-        self.seconds.insert("destroy", began.elapsed().as_secs_f32());
+        let input = json!({ "stacks": stacks });
+        let run = Box::pin(self.execute(Machine::Destroy, &input));
+        let outcome = self.timings.time("destroy", self.client, &stacks, run).await?;
         match outcome.output() {
             // The first run has failed before it made a stack.
             Err(error) if error.code == "StackNotFound" => Ok(()),
@@ -227,18 +221,6 @@ impl ScenarioRun<'_> {
             }),
         }
     }
-}
-
-/// Returns the seconds of the longest chain of creates. Each round finds the chains that have one more resource.
-fn longest_chain(record: &Record) -> Option<u64> {
-    let mut ends = BTreeMap::new();
-    for _ in 0..record.len() {
-        for (address, state) in record.resource_states() {
-            let start = state.depends_on().filter_map(|need| ends.get(need).copied()).max().unwrap_or(0);
-            ends.insert(address, start + typical_seconds(state.type_name()));
-        }
-    }
-    ends.into_values().max()
 }
 
 /// Gives the exports of templates other names, also where the templates import them. Export names are unique in an

@@ -1,5 +1,6 @@
 //! Deploys the single templates of an [experiment](super::experiments), with cdkd or with CloudFormation, and removes them again.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use cdkd_archive::Archive;
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::compare;
 use super::leftovers::Inventory;
+use super::timings::Timings;
 
 pub const PAUSE: Duration = Duration::from_millis(500);
 
@@ -22,6 +24,7 @@ pub struct Workbench<'w> {
     pub inventory: &'w Inventory,
     /// The stacks that CloudFormation has created.
     pub created: Vec<String>,
+    pub timings: Timings,
 }
 
 pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
@@ -67,10 +70,21 @@ impl Workbench<'_> {
         outcome.output()
     }
 
+    /// Notes the duration of work on the stack.
+    pub async fn time<T>(&self, step: &'static str, work: Pin<Box<impl Future<Output = T>>>) -> T {
+        self.timings.time(step, self.client, &[self.name()], work).await
+    }
+
     /// Runs a state machine for the stack.
     pub async fn run(&self, machine: Machine, mut input: Value) -> Result<Value> {
         input["stacks"] = json!([self.name()]);
         self.client.follow(&self.client.start(machine, &input).await?).await?.output()
+    }
+
+    /// Only the destroy of a stack that is on record is timed.
+    pub async fn destroy(&self) -> Result<Value> {
+        let run = Box::pin(self.run(Machine::Destroy, json!({})));
+        if self.client.record(&self.key).await.is_ok() { self.time("destroy", run).await } else { run.await }
     }
 
     /// Returns what AWS has for a resource on record.
@@ -95,7 +109,7 @@ impl Workbench<'_> {
             self.delete_in_cloudformation(name).await?;
         }
 
-        match self.run(Machine::Destroy, json!({})).await {
+        match self.destroy().await {
             Err(error) if !error.is(Code::StackNotFound) => return Err(error),
             _ => {}
         }
@@ -118,6 +132,7 @@ impl Workbench<'_> {
     }
 
     fn driver(&self, name: &str) -> StackDriver {
-        StackDriver::new(self.client.config(), &self.client.region, name)
+        let token = format!("verify-{}", uuid::Uuid::new_v4());
+        StackDriver::new(self.client.config(), &self.client.region, name).with_client_token(&token)
     }
 }
