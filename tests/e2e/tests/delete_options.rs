@@ -168,10 +168,12 @@ fn a_configuration_in_use_stays_until_its_template_bypasses_the_protection() {
     };
     world.deploy(stack("APPLY"));
 
-    let application = world.physical_id(name, "App");
-    let paths = [("environments", "Environment"), ("configurationprofiles", "Profile")]
-        .map(|(kind, id)| format!("/applications/{application}/{kind}/{}", world.physical_id(name, id)));
+    let paths = [("environments", "Environment"), ("configurationprofiles", "Profile")].map(|(kind, id)| {
+        format!("/applications/{}", world.physical_id(name, id).replace('|', &format!("/{kind}/")))
+    });
     let exists = |path: &String| api.rest_ok("appconfig", Method::GET, path, &[], &[]).is_ok();
+
+    assert!(paths.iter().all(exists), "{paths:?}");
 
     // A client reads its configuration.
     let request = json!({
@@ -199,19 +201,24 @@ fn a_cluster_of_neptune_leaves_a_snapshot_only_if_its_policy_asks_for_one() {
     const CLUSTER: &str = "AWS::Neptune::DBCluster";
     let world = world();
     let name = "DeleteGraphs";
-    let clusters = [("Delete", "graph-without-snapshot", 0), ("Snapshot", "graph-with-snapshot", 1)];
+    let clusters = [
+        ("Plain", "Delete", "graph-without-snapshot", 0),
+        ("Saved", "Snapshot", "graph-with-snapshot", 1),
+        ("Member", "Delete", "graph-of-global-database", 0),
+    ];
     let mut resources = json!({});
-    for (policy, cluster, _) in clusters {
-        resources[policy] = resource(CLUSTER, &json!({ "DBClusterIdentifier": cluster }));
-        resources[policy]["DeletionPolicy"] = json!(policy);
+    for (id, policy, cluster, _) in clusters {
+        resources[id] = resource(CLUSTER, &json!({ "DBClusterIdentifier": cluster }));
+        resources[id]["DeletionPolicy"] = json!(policy);
     }
+    resources["Member"]["Properties"]["GlobalClusterIdentifier"] = json!("graphs");
     world.deploy(Stack::with(name, &resources));
     world.destroy(name);
 
-    for (policy, cluster, snapshots) in clusters {
+    for (id, _, cluster, snapshots) in clusters {
         let filter = [("DBClusterIdentifier", cluster)];
         let found = world.aws.api().query(Query::Rds, "DescribeDBClusterSnapshots", &filter).unwrap();
-        assert_eq!(found.all("DBClusterSnapshots/DBClusterSnapshot").len(), snapshots, "{policy}");
-        assert!(!identifiers(&world, CLUSTER).contains(&cluster.to_owned()), "{policy}");
+        assert_eq!(found.all("DBClusterSnapshots/DBClusterSnapshot").len(), snapshots, "{id}");
+        assert!(!identifiers(&world, CLUSTER).contains(&cluster.to_owned()), "{id}");
     }
 }

@@ -363,7 +363,7 @@ impl Engine<'_> {
         let request = Request { body, ..request };
         if is_whole
             && self.provider_for(&request, Some(state)).patches_live_model()
-            && let Some(delete) = DeleteWithTemplate::find(state)
+            && let Some(delete) = DeleteWithTemplate::find(state, takes_snapshot)
         {
             return Box::pin(self.delete_in_stack(state, request, &delete)).await;
         }

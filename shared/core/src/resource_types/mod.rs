@@ -250,6 +250,8 @@ pub struct TypeFacts {
     pub deleted_identifiers: Option<Identifiers>,
     /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
     pub delete_options: Option<DeleteOptions>,
+    /// A property with which only the handler can delete the resource. That takes a last snapshot unless a template says otherwise.
+    pub deleted_by_handler_with: Option<&'static str>,
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
     /// The properties beside which a handler refuses tags.
@@ -393,6 +395,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     service_delete: None,
     deleted_identifiers: None,
     delete_options: None,
+    deleted_by_handler_with: None,
     before_delete: None,
     no_tags_with: &[],
     correct_names: None,

@@ -36,6 +36,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // Neptune has the API of RDS.
         service_delete: Some(ServiceDelete::Action(&CLUSTER)),
         delete_options: Some(options_of_neptune_cluster),
+        deleted_by_handler_with: Some("GlobalClusterIdentifier"),
         ..ORDINARY
     },
     TypeFacts {
@@ -183,7 +184,7 @@ fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value
 }
 
 /// Neptune deletes no member of a global database, and no update can take a cluster out of it. Only the delete handler does that
-/// (`rds:RemoveFromGlobalCluster` in its permissions), so Cloud Control deletes such a cluster, with a last snapshot.
+/// (`rds:RemoveFromGlobalCluster` in its permissions), so the service does not delete such a cluster.
 fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     if properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty()) {
         return None;

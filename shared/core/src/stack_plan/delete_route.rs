@@ -8,6 +8,9 @@ use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::ResourceState;
 use crate::value::Node;
 
+/// Stands among the options if the handler has to learn that no last snapshot is wanted.
+const DELETION_POLICY: &str = "DeletionPolicy";
+
 /// A delete whose handler needs the template.
 pub(crate) struct DeleteWithTemplate {
     /// The properties that make it one.
@@ -16,12 +19,20 @@ pub(crate) struct DeleteWithTemplate {
 }
 
 impl DeleteWithTemplate {
-    pub fn find(state: &ResourceState) -> Option<Self> {
-        // The service of such a type gets the options that differ from its defaults.
-        let schema = schema::lookup(state.type_name())
-            .filter(|schema| facts(&schema.type_name).delete_options.is_none())?;
-
+    pub fn find(state: &ResourceState, takes_snapshot: bool) -> Option<Self> {
+        let schema = schema::lookup(state.type_name())?;
+        let facts = facts(&schema.type_name);
         let properties = state.properties();
+
+        let is_set = |name: &str| properties[name].as_str().is_some_and(|value| !value.is_empty());
+        if !takes_snapshot && facts.deleted_by_handler_with.is_some_and(is_set) {
+            return Self::new(&schema, state, vec![DELETION_POLICY.to_owned()]);
+        }
+        // The service of such a type gets the options that differ from its defaults.
+        if facts.delete_options.is_some() {
+            return None;
+        }
+
         let is_option = |path: &&PropertyPath| match (path.first(properties), delete_use(path.top())) {
             (None, _) | (_, DeleteUse::Unused) | (Some(Value::Bool(false)), DeleteUse::Forcing) => false,
             (Some(_), DeleteUse::Forcing | DeleteUse::Needed) => true,
@@ -60,7 +71,7 @@ impl DeleteWithTemplate {
 
     /// Whether nothing can be lost if Cloud Control deletes the resource after all.
     pub fn has_fallback(&self) -> bool {
-        self.options.iter().all(|name| delete_use(name) == DeleteUse::Forcing)
+        self.options.iter().all(|name| name == DELETION_POLICY || delete_use(name) == DeleteUse::Forcing)
     }
 }
 
@@ -75,7 +86,7 @@ mod tests {
     fn find(type_name: &str, properties: Value) -> Option<DeleteWithTemplate> {
         let mut state = ResourceState::new(&format!("AWS::{type_name}"), "id");
         state.set_properties(properties);
-        DeleteWithTemplate::find(&state)
+        DeleteWithTemplate::find(&state, false)
     }
 
     #[test]
@@ -90,6 +101,8 @@ mod tests {
             ("FSx::Volume", json!({ "OpenZFSConfiguration": { "ReadOnly": true } }), None),
             ("FSx::Volume", json!({ "OpenZFSConfiguration": { "Options": [WITH_CHILDREN] } }), Some(true)),
             ("MemoryDB::Cluster", json!({ "FinalSnapshotName": "last" }), Some(false)),
+            ("Neptune::DBCluster", json!({}), None),
+            ("Neptune::DBCluster", json!({ "GlobalClusterIdentifier": "world" }), Some(true)),
             // `DeleteCluster` has this parameter (Amazon MemoryDB API Reference), so the handler may need it.
             ("MemoryDB::Cluster", json!({ "MultiRegionClusterName": "world" }), Some(false)),
         ] {
