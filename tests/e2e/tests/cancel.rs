@@ -119,6 +119,30 @@ fn a_silent_handler_is_given_up_and_the_printed_rollback_undoes_the_rest() {
 }
 
 #[test]
+fn a_cancel_after_an_incomplete_deploy_names_the_way_to_the_last_complete_one() {
+    let world = world();
+    let api = world.aws.api();
+    let name = "Twice";
+    let handler = crashing_handler(&world, "cancel-twice");
+    hang(&world, name, &handler);
+    run(api, &["cancel", "TwiceData"]).shows("rolled back");
+    assert_eq!(live(&world, name), ["bad", "good"]);
+
+    let second = App::from([
+        Stack::with("TwiceApi", &json!({ "P": setting(&json!("worse")) })),
+        Stack::with("TwiceData", &json!({ "P": setting(&json!("worse")), "Seed": seed(&handler, "bad") })),
+    ]);
+    let execution = world.start_deploy(second, json!({}));
+    handler.wait(4);
+    wait_until("the other stack is through", || has_ended(&world, &execution, "TwiceApi"));
+
+    let said = run(api, &["cancel", "TwiceData"]).shows("returns to the last complete deploy");
+    let last = &said[said.rfind("cdkdctl rollback").unwrap()..];
+    run(api, &command_in(last, "cdkdctl rollback")).shows("TwiceApi us-east-1: deployed");
+    assert_eq!(live(&world, name), ["good", "good"]);
+}
+
+#[test]
 fn a_terminal_offers_the_rollback() {
     let world = world();
     let handler = crashing_handler(&world, "cancel-offer");

@@ -199,15 +199,28 @@ async fn conclude(
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "is cancelled, and what it had not published is undone",
     };
+    // If an earlier run has failed half way, only the hint has the command that returns to a complete deploy.
+    let after_incomplete_run =
+        ended.error.as_ref().filter(|error| error.details.contains_key("incompleteRun"));
+    let hint = after_incomplete_run.and_then(|error| error.hint.as_deref());
+
     if config.json {
         let Execution { arn, .. } = &run.execution;
         let is_cancelled = ended.error.is_some();
-        let result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": command });
+        let mut result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": command });
+        if let Some(hint) = hint {
+            result["hint"] = json!(hint);
+        }
         terminal.print(&format!("{result:#}"));
         return Ok(());
     }
 
     terminal.print(&format!("The run `{}` {verdict}.", run.name()));
+    if let Some(hint) = hint {
+        terminal.print(&format!("hint: {hint}"));
+        return Ok(());
+    }
+
     let Some(command) = command else { return Ok(()) };
     terminal.print(&format!("This command undoes the stacks that were through already:\n{command}"));
     if terminal.can_ask() && terminal.ask("Run it now? [y/N] ")?.to_lowercase().starts_with('y') {
