@@ -12,6 +12,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::run::Run;
 use cdkd_core::schema::is_custom;
+use cdkd_core::scrub::evidence::declared_outputs;
 use cdkd_core::scrub::inventory::Kind;
 use cdkd_core::scrub::record::has_custom_resources;
 use cdkd_core::scrub::template::references;
@@ -42,7 +43,7 @@ pub(crate) async fn move_credentials(
             && let Ok(record) = Record::parse(body, &key)
             && record.deploy().is_some()
         {
-            has_to_change |= !exposing(&record, &reader).await?.is_empty();
+            has_to_change |= !exposing(&key, &record, &reader).await?.is_empty();
         }
     }
     if !has_to_change {
@@ -56,15 +57,16 @@ pub(crate) async fn move_credentials(
 }
 
 /// A handler may repeat any credential of its stack.
-fn flow(record: &Record, state: &ResourceState) -> SecretFlow {
-    let mut flow = SecretFlow { reads_secrets: true, ..SecretFlow::default() };
+fn flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
+    let mut flow =
+        SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
     record.resource_states().for_each(|(_, other)| flow.visible.add(other.id()));
     flow.visible.add(&state.properties().to_string());
     flow
 }
 
 /// Returns the custom resources that have a credential of their own, or repeat one.
-async fn exposing(record: &Record, reader: &SecretReader) -> Result<Vec<ResourceAddress>> {
+async fn exposing(key: &RecordKey, record: &Record, reader: &SecretReader) -> Result<Vec<ResourceAddress>> {
     let mut found = Vec::new();
     for (address, state) in record
         .resource_states()
@@ -75,7 +77,7 @@ async fn exposing(record: &Record, reader: &SecretReader) -> Result<Vec<Resource
         }
 
         let attributes = state.attributes().into();
-        let repeats = reader.redactor_for(&flow(record, state)).value(&attributes, None) != attributes;
+        let repeats = reader.redactor_for(&flow(key, record, state)).value(&attributes, None) != attributes;
         if repeats || !state.exposed_credentials().is_empty() {
             found.push(address.clone());
         }
@@ -88,7 +90,7 @@ async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Sec
     let mut records = session.record().await?;
 
     let mut moved = Vec::new();
-    for address in exposing(&records.record, reader).await? {
+    for address in exposing(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
         let new_store =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
@@ -99,8 +101,9 @@ async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Sec
             execution: &run.execution,
         };
 
-        let concealed =
-            reader.conceal_data(state.attributes().into(), &flow(&records.record, &state), &response).await?;
+        let concealed = reader
+            .conceal_data(state.attributes().into(), &flow(key, &records.record, &state), &response)
+            .await?;
         moved.extend(references(concealed.to_string().as_bytes()));
 
         let attributes = concealed.as_object().cloned().unwrap_or_default();

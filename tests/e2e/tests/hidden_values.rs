@@ -87,6 +87,34 @@ fn a_recorded_credential_heals_in_a_scrub_or_a_deploy_and_no_resource_changes() 
 }
 
 #[test]
+fn an_output_that_a_team_has_copied_into_its_secret_raises_no_alarm_and_stays() {
+    let world = world();
+    let name = "CopiedOutputs";
+    keep_secret(&world, name, r#"{"stage": "dev"}"#);
+    let mut resources = lookup();
+    let code = &mut resources["Handler"]["Properties"]["Code"]["ZipFile"];
+    *code = json!(code.as_str().unwrap().replace("'host-' + call", "'bus' + call"));
+    resources["Stage"] = setting(&json!(format!("{{{{resolve:secretsmanager:{name}:SecretString:stage}}}}")));
+    let outputs = json!({
+        "Bus": { "Value": attribute("Lookup", "Host") },
+        "Shell": { "Value": { "Fn::Sub": "aws ssm get-parameter --name \"${Stage}\" | jq .[0]" } },
+    });
+    let app = || Stack::new(name, &json!({ "Resources": resources, "Outputs": outputs }));
+    world.deploy(app());
+
+    let shown = || run(world.aws.api(), &["outputs", name, "--json"]).shows("bus");
+    let before = shown();
+    let [bus, shell] = ["Bus", "Shell"].map(|output| world.record(name)["outputs"][output].take());
+    let copied = json!({ "stage": "dev", "bus": bus, "shell": shell }).to_string();
+    let request = json!({ "SecretId": name, "SecretString": copied });
+    world.aws.api().json(Json::SecretsManager, "PutSecretValue", &request).unwrap();
+
+    assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": [name] })).word(), "clean");
+    assert_eq!(world.deploy(app()).word(), "unchanged");
+    assert_eq!(shown(), before);
+}
+
+#[test]
 fn a_no_echo_value_comes_back_after_a_failed_deploy_whose_error_is_shown() {
     let world = world();
     let name = "NoEchoUndone";

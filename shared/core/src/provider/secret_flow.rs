@@ -44,7 +44,12 @@ impl Address<'_> {
         let mut sent: Vec<Node> =
             states.iter().flat_map(|state| [state.lifted(), state.last_sent()]).collect();
         sent.extend(self.call.and_then(|call| Node::from_document(&call.body).ok()));
-        SecretFlow { given: sent.iter().flat_map(Node::secrets).cloned().collect(), reads_secrets, visible }
+        SecretFlow {
+            given: sent.iter().flat_map(Node::secrets).cloned().collect(),
+            reads_secrets,
+            visible,
+            ..SecretFlow::default()
+        }
     }
 }
 

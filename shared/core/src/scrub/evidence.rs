@@ -10,15 +10,16 @@ use serde_json::{Value, json};
 
 use super::cleaner::Obstacle;
 use super::inventory::Kind;
+use crate::assembly::automatic_output::is_automatic;
 use crate::json;
 use crate::name::{Account, RecordKey, Region};
 use crate::provider::identifiers;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
 use crate::secrets::attribute_store::is_kept;
-use crate::secrets::chance::{KnownTexts, is_arn, is_common};
+use crate::secrets::chance::{KnownTexts, is_arn, is_common, names_credential};
 use crate::secrets::dynamic_reference::find_all;
-use crate::secrets::redactor::may_be_returned_id;
+use crate::secrets::redactor::{may_be_returned_id, may_be_setting};
 use crate::state::{Record, ResourceState};
 use crate::value::Secret;
 
@@ -31,6 +32,8 @@ pub struct Evidence {
     inputs: KnownTexts,
     /// The properties and outputs that the last deploy has computed.
     computed: KnownTexts,
+    /// See [`declared_outputs`].
+    declared_outputs: BTreeSet<String>,
     /// All that has another source than a secret, also in earlier deploys.
     explained: KnownTexts,
     /// The ids and the attributes that handlers have chosen themselves.
@@ -75,6 +78,14 @@ impl Evidence {
         }
 
         let may_be_imported = self.foreign.contains(part) || self.in_outputs.contains(&secret.token);
+        if self.declared_outputs.contains(part)
+            && may_be_setting(secret, part)
+            && !may_be_imported
+            && !is_from_other_tool
+        {
+            return Some(Obstacle::Chance);
+        }
+
         // A field of an attribute store never changes, so its reference always means the same.
         let is_computed = self.computed.contains(part) && !may_be_imported && !is_kept(secret);
         let is_deployed = self.inputs.contains(part) || is_computed;
@@ -146,7 +157,7 @@ impl Evidence {
         self.add_input(&deployed);
 
         let templates = deployed.to_string();
-        for (_, record) in &records {
+        for (key, record) in &records {
             self.add_used_attributes(record, &templates);
 
             let outputs = Value::Object(record.outputs());
@@ -155,6 +166,7 @@ impl Evidence {
             if has_revision && record.is_intact() {
                 self.computed.add_all(&outputs);
                 record.resource_states().for_each(|(_, state)| self.computed.add_all(state.properties()));
+                self.declared_outputs.extend(declared_outputs(key, record));
             }
         }
     }
@@ -180,6 +192,16 @@ impl Evidence {
             }
         }
     }
+}
+
+/// Returns the values of the outputs that the author of the app has declared, and has not named like a credential. CloudFormation would
+/// show them to everybody.
+pub fn declared_outputs(key: &RecordKey, record: &Record) -> BTreeSet<String> {
+    // CDK adds outputs of its own for references between stacks, and nested stacks have hardly any others.
+    let is_declared = |name: &str| !key.stack.is_nested() && !is_automatic(name) && !names_credential(name);
+
+    let outputs = record.outputs_of_template().into_iter().filter(|(name, _)| is_declared(name));
+    outputs.filter_map(|(_, value)| value.as_str().map(str::to_owned)).collect()
 }
 
 /// Adds the identifier of a resource, its ARNs, and its other attributes unless it has got a secret.
@@ -229,6 +251,35 @@ fn add_fixed_properties(texts: &mut KnownTexts, state: &ResourceState) {
 mod tests {
     use super::*;
     use crate::digest::Digest;
+
+    #[test]
+    fn s26_a_declared_output_is_a_setting_unless_a_name_says_otherwise() {
+        let key = RecordKey::parse("Shop", "us-east-1").unwrap();
+        let outputs = json!({
+            "Shell": "aws ecs list-tasks --cluster $(cat name)", "Bus": "bus7f3a9c", "ApiKey": "named-so",
+            "ExportsOutputRefLookup0A1B2C3D": "automatic",
+        });
+        let record = json!({
+            "version": 9, "stackName": "Shop", "region": "us-east-1", "outputs": outputs, "lastModified": 1, "resources": {},
+        });
+        let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
+        let evidence = Evidence { declared_outputs: declared_outputs(&key, &record), ..Evidence::default() };
+
+        for (field, value, stays) in [
+            ("shell", "aws ecs list-tasks --cluster $(cat name)", true),
+            ("bus", "bus7f3a9c", true),
+            ("bus", "7f3a9c", false),
+            ("password", "bus7f3a9c", false),
+            ("", "bus7f3a9c", false),
+            ("stripe", "named-so", false),
+            ("stripe", "automatic", false),
+        ] {
+            let secret =
+                Secret::own(format!("{{{{resolve:secretsmanager:settings:SecretString:{field}::}}}}"));
+            let obstacle = evidence.obstacle(&secret, value, true);
+            assert_eq!(obstacle == Some(Obstacle::Chance), stays, "{field}: {value}");
+        }
+    }
 
     #[test]
     fn s26_only_what_the_app_does_not_deploy_is_a_leak() {

@@ -77,7 +77,7 @@ pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
 
 /// Whether a field of a JSON secret is a credential. It is one unless its value is explained.
 pub(crate) fn is_credential(key: &str, value: &str) -> bool {
-    if names_credential(key) || is_passphrase(key, value) {
+    if is_credential_by_key(key, value) {
         // A password may look like the name of a host.
         return !(is_address(value) && value.contains(':'));
     }
@@ -90,6 +90,10 @@ pub(crate) fn is_credential(key: &str, value: &str) -> bool {
             || item.starts_with(HEAD)
     };
     !(is_common(value) || is_identifier(key, value) || value.split([',', ' ', '|']).all(is_explained))
+}
+
+pub(super) fn is_credential_by_key(key: &str, value: &str) -> bool {
+    names_credential(key) || is_passphrase(key, value)
 }
 
 /// Whether a value is too long to be a name, under a key that may also stand for the key of an object or of an item.
@@ -105,9 +109,7 @@ fn is_passphrase(key: &str, value: &str) -> bool {
 /// Whether a field looks like an id, and its key does not say otherwise. If a handler returns it, the secret has it from there.
 pub(super) fn may_be_id(key: &str, value: &str) -> bool {
     let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    !names_credential(key)
-        && !is_passphrase(key, value)
-        && value.split(['-', '/']).all(|part| is_hex(part) || is_common(part))
+    !is_credential_by_key(key, value) && value.split(['-', '/']).all(|part| is_hex(part) || is_common(part))
 }
 
 /// Such as the name of an SSM parameter. A key in Base64 may begin with a slash too.

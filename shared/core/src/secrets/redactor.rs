@@ -5,6 +5,7 @@
 //! the dynamic reference of the template. Any other plaintext is masked (requirements S1, S7), in whatever form AWS repeats it
 //! (requirement S22).
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use serde_json::{Map, Value};
@@ -12,7 +13,8 @@ use zeroize::Zeroizing;
 
 use super::attribute_store::{is_kept, is_kept_on_suspicion};
 use super::chance::{
-    KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word, may_be_id, names_credential,
+    KnownTexts, is_address, is_arn, is_common, is_credential, is_credential_by_key, is_inside_word,
+    may_be_id, names_credential,
 };
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
@@ -60,6 +62,8 @@ pub struct SecretFlow {
     pub reads_secrets: bool,
     /// The account, the region, identifiers, and whatever else is stored in plain text anyway.
     pub visible: KnownTexts,
+    /// The values that the app shows in its outputs already.
+    pub shown: BTreeSet<String>,
 }
 
 struct Known {
@@ -131,9 +135,12 @@ impl Redactor {
             let others = secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
             let others = Self::new(others).secrets.into_iter();
             redactor.secrets.extend(others.filter(|known| {
+                let plain = known.forms.plain();
+                let is_shown = flow.shown.contains(plain) && may_be_setting(&known.secret, plain);
                 known.is_credential
-                    && !is_common(known.forms.plain())
-                    && !may_be_returned_id(&known.secret, known.forms.plain())
+                    && !is_common(plain)
+                    && !is_shown
+                    && !may_be_returned_id(&known.secret, plain)
             }));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
@@ -322,6 +329,11 @@ impl Redactor {
 /// Whether the value of a field may be an id that a handler has returned.
 pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
     !is_kept(secret) && key_of(secret).is_some_and(|key| may_be_id(key, plain))
+}
+
+/// Whether a secret is a field whose key leaves open that its value is a setting.
+pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
+    !is_kept(secret) && key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
 
 /// Returns the key of a dynamic reference to one value in a secret.
