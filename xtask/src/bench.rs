@@ -36,6 +36,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
 use self::critical_path::Durations;
+use crate::version::Version;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -63,7 +64,7 @@ enum Bench {
     Deploy {
         /// What to measure; by default everything
         parts: Vec<Deploys>,
-        /// The revision beside which the part `requests` counts
+        /// The revision with which the parts `change` and `requests` compare, both in development builds
         #[arg(long, value_name = "REVISION")]
         against: Option<String>,
     },
@@ -163,7 +164,17 @@ enum Deploys {
     Cost,
 }
 
-fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String> {
+fn deploys_against(parts: &[Deploys], revision: &str) -> Result<Vec<Row>, String> {
+    let parts = if parts.is_empty() { &[Deploys::Change, Deploys::Requests] } else { parts };
+    let measure = |part: &Deploys| match part {
+        Deploys::Change => change::compare_with(revision),
+        Deploys::Requests => requests::measure(Some(revision)),
+        _ => Err("only the parts `change` and `requests` compare with a revision".to_owned()),
+    };
+    Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
     cdkd_build::use_release_programs()?;
     let parts = if parts.is_empty() { Deploys::value_variants() } else { parts };
     let measure = |part: &Deploys| match part {
@@ -174,7 +185,7 @@ fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String>
         Deploys::Python => watch::with_python(),
         Deploys::Undo => undo::measure(),
         Deploys::Cancel => cancel::measure(),
-        Deploys::Requests => requests::measure(against),
+        Deploys::Requests => requests::measure(None),
         Deploys::Graph => graph::branching(),
         Deploys::Unchanged => graph::unchanged(),
         Deploys::Large => graph::large(),
@@ -193,7 +204,8 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
         Bench::Aged => aged::measure()?,
         Bench::Build(arguments) => build::measure(arguments)?,
         Bench::Assets { parts } => assets(parts)?,
-        Bench::Deploy { parts, against } => deploys(parts, against.as_deref())?,
+        Bench::Deploy { parts, against: None } => deploys(parts)?,
+        Bench::Deploy { parts, against: Some(revision) } => deploys_against(parts, revision)?,
         Bench::Drift => drift::measure()?,
         Bench::Start => start::measure()?,
         Bench::References => references::measure()?,
@@ -208,6 +220,14 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     }
     let broken = rows.iter().filter(|row| !row.holds()).count();
     if broken == 0 { Ok(()) } else { Err(format!("{broken} of the bounds do not hold")) }
+}
+
+/// Starts an emulator in which a version has installed itself.
+fn install(version: &Version, options: Options) -> Result<LocalAws, String> {
+    let aws = local_aws(&Options { bare: true, ..options })?;
+    let mut command = aws.api().cdkdctl_at(&version.program);
+    app::time(command.arg("install").arg(&version.package).args(["--yes", "--quiet"]))?;
+    Ok(aws)
 }
 
 /// Starts an emulator in which the buckets of cdkd count as settled. In the first 15 minutes after versioning was enabled,

@@ -9,11 +9,16 @@ use serde_json::json;
 
 use super::app::{App, deploy_command, deploy_seconds, parameters, time};
 use super::critical_path::Durations;
-use super::{Row, local_aws, median, model_durations};
+use super::{Row, install, local_aws, median, model_durations};
+use crate::version::Version;
 
 const RUNS: u32 = 3;
 /// The seconds that cdkd may need beside those until new code is live, in a small app and in a large one.
 const AROUND: [f64; 2] = [1.5, 2.5];
+/// A difference of a few percent needs more runs.
+const COMPARED_RUNS: u32 = 9;
+/// A deploy may take this much longer than that of another revision.
+const SLOWDOWN: f64 = 1.05;
 const CDK: &str = "aws-cdk@2.1149.0";
 
 pub fn measure() -> Result<Vec<Row>, String> {
@@ -45,12 +50,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
         deploy_seconds(&aws, &changes.next("Api", stacks)?)?;
         model_durations(&aws, true)?;
         let direct = changes.time("Api", stacks, cdkd(&[]))?;
-        let name = if stacks == 1 {
-            "new code for one function"
-        } else {
-            "the same in the last of 10 stacks with 300 resources"
-        };
-        rows.push(Row::new(name, direct, "s").below(update + around));
+        rows.push(Row::new(name_of_case(stacks), direct, "s").below(update + around));
         if stacks == 1 {
             aws.api().set_service_calls(false)?;
             let controlled = changes.time("Api", stacks, cdkd(&[]))?;
@@ -67,6 +67,51 @@ pub fn measure() -> Result<Vec<Row>, String> {
         rows.push(Row::new("  cdk deploy --hotswap", hotswap, "s"));
         rows.push(Row::new("  cdkd compared with that", direct / hotswap, "times").below(1.0));
         model_durations(&aws, false)?;
+    }
+    Ok(rows)
+}
+
+const fn name_of_case(stacks: usize) -> &'static str {
+    if stacks == 1 {
+        "new code for one function"
+    } else {
+        "the same in the last of 10 stacks with 300 resources"
+    }
+}
+
+/// Times the same deploys with this version and with another. Each has an emulator of its own, and they take turns.
+pub fn compare_with(revision: &str) -> Result<Vec<Row>, String> {
+    let versions = [Version::current()?, Version::build(revision)?];
+    let accounts = [install(&versions[0], Options::default())?, install(&versions[1], Options::default())?];
+
+    let mut changes = accounts.each_ref().map(|aws| Changes { aws, versions: 1.. });
+    let mut deploy = |side: usize, stacks: usize| -> Result<f64, String> {
+        let folder = changes[side].next("Api", stacks)?;
+        let mut command = accounts[side].api().cdkdctl_at(&versions[side].program);
+        Ok(time(command.arg("deploy").arg(folder).arg("--quiet"))?.seconds)
+    };
+
+    let mut rows = Vec::new();
+    for stacks in [1, 10] {
+        // The first deploys create the stacks and start the functions.
+        for (side, aws) in accounts.iter().enumerate() {
+            model_durations(aws, false)?;
+            deploy(side, stacks)?;
+            deploy(side, stacks)?;
+            model_durations(aws, true)?;
+        }
+
+        let mut seconds = [Vec::new(), Vec::new()];
+        for _ in 0..COMPARED_RUNS {
+            for (side, all) in seconds.iter_mut().enumerate() {
+                all.push(deploy(side, stacks)?);
+            }
+        }
+
+        let [current, earlier] = seconds.map(median);
+        rows.push(Row::new(name_of_case(stacks), current, "s"));
+        rows.push(Row::new(format!("  {revision}"), earlier, "s"));
+        rows.push(Row::new("  compared with that", current / earlier, "times").below(SLOWDOWN));
     }
     Ok(rows)
 }

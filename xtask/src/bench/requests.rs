@@ -7,7 +7,7 @@ use cdkd_test_support::{LocalAws, LogEntry, Options};
 use serde_json::json;
 
 use super::app::{App, time};
-use super::{Row, local_aws};
+use super::{Row, install};
 use crate::version::Version;
 
 const CASES: [&str; 2] = ["new code for one function", "the same, unchanged"];
@@ -57,9 +57,7 @@ fn total(counts: &Counts) -> f64 {
 
 /// Returns the counts for each of the [`CASES`].
 fn count_cases(version: &Version) -> Result<[Counts; 2], String> {
-    let aws = local_aws(&Options { bare: true, ..Options::default().fault_proxy() })?;
-    let mut install = aws.api().cdkdctl_at(&version.program);
-    time(install.arg("install").arg(&version.package).args(["--yes", "--quiet"]))?;
+    let aws = install(version, Options::default().fault_proxy())?;
 
     let app = |code: u32| {
         App::default().function("Api", &[], json!({}), code, &[]).write(&aws, &format!("app{code}"))
