@@ -165,7 +165,7 @@ impl Lock {
         let since = self.since();
         let owner = self.execution().unwrap_or_else(|| self.owner());
         let hint = if self.execution().is_some() {
-            "wait for that execution or stop it; the lock of an execution that has ended is free at once"
+            "wait for that execution, or stop it with `cdkdctl cancel`; the lock of an execution that has ended is free at once"
         } else {
             "wait for that tool. If you are sure that it is no longer running, run `cdkdctl unlock` with the name of the stack"
         };

@@ -276,6 +276,8 @@ pub(crate) fn failed_call(
     let nested = (!path.is_empty()).then(|| path.record_key(key).stack);
     let of = nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
 
+    // A direct call begins its message with the code of the service, which may be the same.
+    let message = message.strip_prefix(&format!("{code}: ")).unwrap_or(message);
     let error = Error::new(
         Code::ProvisioningFailed,
         format!("could not {} `{logical_id}`{of} ({}): {code}: {message}", operation.name(), type_name),

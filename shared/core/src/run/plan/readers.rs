@@ -373,7 +373,7 @@ impl RunPlan<'_> {
         let warning = |reader: view::Reader| {
             let view::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
-                ReaderEffect::Outdated => "keeps the old value until it is deployed again",
+                ReaderEffect::Outdated => "gets no new value until it is deployed again",
                 ReaderEffect::Loses => "may be left with the name of something that is gone",
             };
             let source = if output.contains('.') { ", which may pass on a value of" } else { " of" };

@@ -224,7 +224,7 @@ impl WaitingRun {
                 format_time(first.since),
             ),
         )
-        .hint("wait for that execution or stop it")
+        .hint("wait for that execution, or stop it with `cdkdctl cancel`")
         .detail("holder", execution.as_str())
         .detail("operation", first.operation.name())
         .detail("since", first.since);

@@ -373,7 +373,7 @@ impl<'p> Past<'p> {
                     way.first
                 );
                 errors.push(refusal(message).hint(
-                    "name that stack too; if it no longer exists, deploy the earlier app with `--moves`",
+                    "name that stack too, even if a rename has removed it; or deploy the earlier app with `--moves`",
                 ));
             }
         }
