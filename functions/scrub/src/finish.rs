@@ -27,6 +27,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     }
     for examined in &mut examined {
         examined.clean = None;
+        examined.depends_on_app = false;
     }
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
     let secrets = report.found();
@@ -110,8 +111,9 @@ async fn remember(
         }
     }
 
-    let all_examined = plan.all
-        && examined.iter().all(|examined| examined.outcome != Outcome::NotExamined && !examined.postponed);
+    let is_settled =
+        |one: &Examined| one.outcome != Outcome::NotExamined && !one.postponed && !one.depends_on_app;
+    let all_examined = plan.all && examined.iter().all(is_settled);
     let home = &invocation.settings.region;
     if all_examined {
         by_region.entry(home).or_default();

@@ -108,7 +108,8 @@ impl<'s> UnitSearch<'s> {
         examined.warnings.extend(findings.warning(&self.unit.owner));
 
         let is_stack = matches!(self.unit.owner, Owner::Stack(_));
-        if is_stack && examined.outcome == Outcome::Clean && !self.progress.has_other_secrets {
+        let stays_clean = !examined.depends_on_app && !self.progress.has_other_secrets;
+        if is_stack && examined.outcome == Outcome::Clean && stays_clean {
             examined.clean = Some(CleanStack::new(&self.unit.objects, knowledge.secrets.versions));
         }
         Ok(Status::Finished)

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use cdkd_e2e::{Gate, Stack, World, has_secret, world, world_with_time_limit};
+use cdkd_e2e::{Gate, Stack, World, has_secret, setting, world, world_with_time_limit};
 use cdkd_fault_proxy::{FaultRule, LogEntry, When};
 use cdkd_test_support::{Api, Json, Options};
 use serde_json::{Value, json};
@@ -302,6 +302,28 @@ fn s10_a_secret_in_the_name_of_a_producer_is_removed_and_not_copied() {
     put(&world, &state("Reader"), &record);
     assert_eq!(scrub(&world, &json!({})).word(), "cleaned");
     assert_eq!(world.find("plain-of-lone-1"), [""; 0]);
+}
+
+#[test]
+fn what_has_stayed_for_the_app_goes_from_all_documents_once_the_app_has_changed() {
+    let world = World::start(Options::default());
+    // The first value counts as a setting, and the second is a finding that has to stay.
+    for (name, output) in [("Shown", "Stripe"), ("Typed", "StripeToken")] {
+        let plain = format!("live_51HqLyjWDarjtT1z{name}");
+        let secret = json!({ "Name": name, "SecretString": json!({ "stripe": plain }).to_string() });
+        world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+        let reference = json!(format!("{{{{resolve:secretsmanager:{name}:SecretString:stripe}}}}"));
+        let app = |value: &str| {
+            let outputs = json!({ output: { "Value": value } });
+            Stack::new(name, &json!({ "Resources": { "P": setting(&reference) }, "Outputs": outputs }))
+        };
+
+        world.deploy(app(&plain));
+        assert_eq!(scrub(&world, &json!({})).word(), if name == "Shown" { "clean" } else { "left" });
+        world.deploy(app("hidden"));
+        assert_eq!(scrub(&world, &json!({})).word(), "cleaned");
+        assert_eq!(world.find(&plain), [""; 0], "{name}");
+    }
 }
 
 /// Plants a stack whose record has a secret in plain text, and which can be deployed without a change.

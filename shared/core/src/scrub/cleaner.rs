@@ -26,7 +26,7 @@ pub struct Finding {
 
 impl Finding {
     pub fn is_by_chance(&self) -> bool {
-        self.stays == Some(Obstacle::Chance)
+        matches!(self.stays, Some(Obstacle::Chance | Obstacle::InOutput))
     }
 }
 
@@ -44,6 +44,8 @@ pub enum Obstacle {
     InApp,
     /// It has not come from the secret, and only has the same value.
     Chance,
+    /// The app shows it in an output. It counts as a setting for as long as that output exists.
+    InOutput,
 }
 
 impl Obstacle {
@@ -56,7 +58,9 @@ impl Obstacle {
             Self::InApp => {
                 "let the app refer to the secret, or its handler respond with `NoEcho`, and deploy"
             }
-            Self::Chance => "if one is a secret after all, let the app refer to it, and rotate it",
+            Self::Chance | Self::InOutput => {
+                "if one is a secret after all, let the app refer to it, and rotate it"
+            }
         }
     }
 }

@@ -83,7 +83,7 @@ impl Evidence {
             && !may_be_imported
             && !is_from_other_tool
         {
-            return Some(Obstacle::Chance);
+            return Some(Obstacle::InOutput);
         }
 
         // A field of an attribute store never changes, so its reference always means the same.
@@ -277,7 +277,7 @@ mod tests {
             let secret =
                 Secret::own(format!("{{{{resolve:secretsmanager:settings:SecretString:{field}::}}}}"));
             let obstacle = evidence.obstacle(&secret, value, true);
-            assert_eq!(obstacle == Some(Obstacle::Chance), stays, "{field}: {value}");
+            assert_eq!(obstacle == Some(Obstacle::InOutput), stays, "{field}: {value}");
         }
     }
 

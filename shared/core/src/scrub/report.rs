@@ -92,6 +92,9 @@ pub struct Examined {
     /// Whether a document was left for the next search, because a run is using it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub postponed: bool,
+    /// Whether a value stays only for what the app deploys today, so that the next search has to judge the same objects again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub depends_on_app: bool,
     /// Why the stack was not examined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
@@ -118,6 +121,7 @@ impl Examined {
             removed_versions: 0,
             warnings: Vec::new(),
             postponed: false,
+            depends_on_app: false,
             error: None,
             reads: Vec::new(),
             clean: None,
@@ -127,6 +131,7 @@ impl Examined {
     /// Adds what was found in further objects.
     pub fn add(&mut self, findings: &Findings, dry_run: bool) {
         self.merge(findings.secrets(), |versions, more| versions + more);
+        self.depends_on_app |= findings.depends_on_app;
 
         let outcome = match (dry_run, findings.left) {
             _ if findings.is_empty() => Outcome::Clean,
@@ -142,6 +147,7 @@ impl Examined {
         self.merge(earlier.secrets, usize::max);
         // What had to stay is now in a version that this search has not listed.
         self.outcome = self.outcome.max(earlier.outcome);
+        self.depends_on_app |= earlier.depends_on_app;
     }
 
     /// `count` says in how many versions a secret stood at a place that both know.
@@ -185,6 +191,7 @@ pub struct Findings {
     secrets: BTreeMap<(String, String), FoundSecret>,
     /// Whether any plaintext stays.
     pub left: bool,
+    depends_on_app: bool,
     /// The first place at which the value of each secret stands by chance, by the reference.
     by_chance: BTreeMap<String, String>,
 }
@@ -203,8 +210,9 @@ impl Findings {
         region: &str,
         is_newest: impl Fn(usize) -> Option<bool>,
     ) {
-        for Finding { secret, numbers, place, stays } in found {
-            if *stays == Some(Obstacle::Chance) {
+        for finding @ Finding { secret, numbers, place, stays } in found {
+            self.depends_on_app |= matches!(stays, Some(Obstacle::InApp | Obstacle::InOutput));
+            if finding.is_by_chance() {
                 self.by_chance.entry(reference(secret)).or_insert_with(|| place.clone());
                 continue;
             }
