@@ -10,7 +10,7 @@ use cdkd_core::assembly::forget::has_forgotten;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::Revision;
-use cdkd_core::revision::history::History;
+use cdkd_core::revision::history::{Before, EntryKey, History};
 use cdkd_core::revision::log::{Log, RollbackPoint};
 use cdkd_core::run::Run;
 use cdkd_core::run::plan::StackReason;
@@ -283,7 +283,29 @@ async fn returning(
     if revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await? {
         return Ok(Part::AsThen);
     }
+    if first.before == Before::New && had_predecessor(invocation, scope, key, first).await? {
+        let why = "a stack of that name has left cdkd, and may have existed then";
+        return Ok(Part::Excluded(scope.left_behind(key, why)));
+    }
     Ok(Part::GoesBack(Box::new(Returning { record, revision, undone })))
+}
+
+/// Whether a stack of this name was deployed before the rollback point. Nothing tells when it was destroyed.
+async fn had_predecessor(
+    invocation: &Invocation,
+    scope: &RollbackScope<'_>,
+    key: &RecordKey,
+    creation: &EntryKey,
+) -> Result<bool> {
+    for runs in scope.possible_predecessors(key, creation).chunks(IN_FLIGHT) {
+        let reads = runs.iter().map(|run| async move {
+            Ok::<_, Error>(scope.existed_after(key, run, &invocation.state.summary(run).await?))
+        });
+        if let Some(existed) = try_concurrently(IN_FLIGHT, reads).await?.into_iter().flatten().next() {
+            return Ok(existed);
+        }
+    }
+    Ok(false)
 }
 
 /// Adds the other stacks of moves that are not finished, as they are.

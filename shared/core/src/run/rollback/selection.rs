@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::target::NamedStacks;
+use super::target::{NamedStacks, SEARCHED};
 use super::{Returning, refusal};
 use crate::address::ResourceAddress;
 use crate::assembly::glob::glob_matches;
@@ -106,6 +106,30 @@ impl<'a> RollbackScope<'a> {
             _ => later.chosen().any(is_own),
         };
         is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
+    }
+
+    /// Returns the runs before the rollback point that may have had a stack which a later run has created, the newest first. A destroy
+    /// deletes the history of a stack, so only their summaries tell whether it is the first of its name.
+    pub fn possible_predecessors(&self, key: &RecordKey, creation: &EntryKey) -> Vec<&'a LoggedRun> {
+        if self.summary.stack(key).is_some() {
+            return Vec::new();
+        }
+
+        let creator = self.log.run_of(creation);
+        let is_related = |run: &&LoggedRun| {
+            let is_alike =
+                |other: &LoggedRun| run.owner == other.owner || !run.changed.is_disjoint(&other.changed);
+            is_alike(self.run) || creator.is_some_and(is_alike)
+        };
+        let earlier = self.log.runs.iter().filter(|run| run.at < self.point.at && run.owner.is_some());
+        earlier.filter(is_related).take(SEARCHED).collect()
+    }
+
+    /// Says whether a stack existed after a run, if that run tells.
+    pub fn existed_after(&self, key: &RecordKey, run: &LoggedRun, summary: &DeploySummary) -> Option<bool> {
+        let stack = summary.stack(key)?;
+        // A first deploy that has failed may have left nothing.
+        (!stack.is_new || self.log.is_marked_complete(run)).then_some(!stack.leaves)
     }
 
     /// Returns the stacks that may go back, each with its history.

@@ -19,7 +19,7 @@ use crate::timestamp::Timestamp;
 /// How many characters of the name of a run are enough, if no other begins with them.
 const SHORTEST: usize = 8;
 /// How many summaries are read of runs whose keys do not suggest that they are meant.
-const SEARCHED: usize = 500;
+pub(super) const SEARCHED: usize = 500;
 /// How many summaries are read at once.
 const IN_FLIGHT: usize = 8;
 /// How many apps, and how many stacks of each, a refusal names.

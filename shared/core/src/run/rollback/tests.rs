@@ -389,6 +389,23 @@ fn a_later_stack_joins_only_the_deploy_of_its_own_app() {
 }
 
 #[test]
+fn an_earlier_run_tells_that_a_stack_was_destroyed_before_its_name_came_back() {
+    let had_predecessor = |account: Account| {
+        let account = account.deploy(2, None, &["~A"]).deploy(3, None, &["A", "+B"]);
+        let log = account.log();
+        let scope = account.scope(&log, "run-of-2");
+        let runs = scope.possible_predecessors(&key("B"), &entry_key(3, RunKind::Deploy, Before::New));
+        runs.iter()
+            .find_map(|run| scope.existed_after(&key("B"), run, &account.summaries[&run.at.as_millis()]))
+    };
+
+    // The history of the first stack is gone, so its run has no entry there.
+    assert_eq!(had_predecessor(Account::default().deploy(1, None, &["+A", "B"])), Some(true));
+    assert_eq!(had_predecessor(Account::default().deploy(1, None, &["+A"])), None);
+    assert_eq!(had_predecessor(Account::default().deploy(1, None, &["+A", "?B"]).incomplete()), None);
+}
+
+#[test]
 fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
     let exclusion = |account: Account, owner: &str| {
         let log = account.log();
