@@ -9,6 +9,7 @@ use cdkd_aws::secrets::secret_values::SecretValues;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::scrub::backlog::Division;
+use cdkd_core::scrub::evidence::StackVerdicts;
 use cdkd_core::scrub::inventory::{Owner, Unit};
 use cdkd_core::scrub::report::Examined;
 use cdkd_core::scrub::steps::{Batch, BatchResult, BeforeRemoval};
@@ -98,12 +99,11 @@ impl<'e> Examiner<'e> {
         let stacks = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
 
         for end in [stacks, units.len()] {
-            let found = result.examined.iter().flat_map(|one| &one.secrets);
-            let leaked = found.map(|secret| secret.reference.clone()).collect();
+            let in_stacks = StackVerdicts::of(&result.examined);
             let positions: Vec<usize> = (0..end).filter(|position| !result.has(*position)).collect();
 
             let due = positions.iter().take_while(|position| self.may_begin(**position));
-            let searches = due.map(|&position| self.examine_unit(position, &units[position], &leaked));
+            let searches = due.map(|&position| self.examine_unit(position, &units[position], &in_stacks));
             let outcomes = concurrently(STACKS, searches).await;
 
             let mut errors = Vec::new();
@@ -129,7 +129,7 @@ impl<'e> Examiner<'e> {
         &self,
         position: usize,
         unit: &Unit,
-        leaked: &BTreeSet<String>,
+        in_stacks: &StackVerdicts,
     ) -> Result<Option<Examined>> {
         let kilobytes = u32::try_from(Division::new(unit).bytes_at_once() / 1000).unwrap_or(u32::MAX);
         let _memory = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES)).await;
@@ -137,7 +137,8 @@ impl<'e> Examiner<'e> {
             return Ok(None);
         }
 
-        let mut search = Box::new(UnitSearch::new(self, unit, format!("{}-{position}", self.batch), leaked));
+        let mut search =
+            Box::new(UnitSearch::new(self, unit, format!("{}-{position}", self.batch), in_stacks));
         match Box::pin(search.run()).await {
             Ok(Status::Finished) => Ok(Some(search.into_result())),
             Ok(Status::OutOfTime) => Ok(None),

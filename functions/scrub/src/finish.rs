@@ -25,10 +25,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         let uncorrected = correct_indexes(invocation, &plan, &examined, &mut warnings).await;
         remember(invocation, &plan, &examined, &uncorrected).await?;
     }
-    for examined in &mut examined {
-        examined.clean = None;
-        examined.depends_on_app = false;
-    }
+    examined.iter_mut().for_each(Examined::drop_notes);
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
     let secrets = report.found();
     let not_examined = report.count(Outcome::NotExamined);

@@ -9,7 +9,7 @@ use cdkd_core::Result;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::clean::CleanStack;
-use cdkd_core::scrub::evidence::Evidence;
+use cdkd_core::scrub::evidence::{Evidence, StackVerdicts};
 use cdkd_core::scrub::inventory::{Owner, StoredObject, Unit};
 use cdkd_core::scrub::report::{Examined, Findings, Outcome};
 use cdkd_core::scrub::steps::{BacklogProgress, BeforeRemoval};
@@ -35,8 +35,7 @@ pub(crate) struct UnitSearch<'s> {
     region: Region,
     /// The name of the unit in the documents of the search.
     part: String,
-    /// The references whose plaintexts were found in stacks.
-    leaked: &'s BTreeSet<String>,
+    in_stacks: &'s StackVerdicts,
     mentions: Mentions,
     progress: BacklogProgress,
 }
@@ -46,7 +45,7 @@ impl<'s> UnitSearch<'s> {
         examiner: &'s Examiner<'s>,
         unit: &'s Unit,
         part: String,
-        leaked: &'s BTreeSet<String>,
+        in_stacks: &'s StackVerdicts,
     ) -> Self {
         let region = match &unit.owner {
             Owner::Stack(key) => key.region.clone(),
@@ -61,7 +60,7 @@ impl<'s> UnitSearch<'s> {
             division: Division::new(unit),
             region,
             part,
-            leaked,
+            in_stacks,
             mentions: Mentions::default(),
             progress,
         }
@@ -202,7 +201,7 @@ impl<'s> UnitSearch<'s> {
         knowledge.evidence = Evidence::new(&invocation.settings.account, &self.region);
         match &self.unit.owner {
             Owner::Stack(key) => drop(stacks.insert(key.clone())),
-            Owner::Run { .. } => knowledge.evidence.leaked.clone_from(self.leaked),
+            Owner::Run { .. } => knowledge.evidence.in_stacks.clone_from(self.in_stacks),
         }
         let Matches { findings, with_secrets } =
             find_matches(invocation, &bodies, &stacks, &self.region, knowledge).await?;

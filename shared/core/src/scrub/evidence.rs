@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::cleaner::Obstacle;
 use super::inventory::Kind;
+use super::report::Examined;
 use crate::assembly::automatic_output::is_automatic;
 use crate::json;
 use crate::name::{Account, RecordKey, Region};
@@ -43,8 +44,26 @@ pub struct Evidence {
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
     in_outputs: BTreeSet<String>,
-    /// The references whose plaintexts were found in the stacks of a run.
+    /// For the documents of a run, what the search has found in stacks.
+    pub in_stacks: StackVerdicts,
+}
+
+/// The references whose values stand in the documents of stacks.
+#[derive(Clone, Default)]
+pub struct StackVerdicts {
     pub leaked: BTreeSet<String>,
+    /// Those that count as settings there.
+    pub settings: BTreeSet<String>,
+}
+
+impl StackVerdicts {
+    pub fn of(examined: &[Examined]) -> Self {
+        let found = examined.iter().flat_map(|one| &one.secrets);
+        Self {
+            leaked: found.map(|secret| secret.reference.clone()).collect(),
+            settings: examined.iter().flat_map(|one| one.settings.iter().cloned()).collect(),
+        }
+    }
 }
 
 impl Evidence {
@@ -67,11 +86,16 @@ impl Evidence {
             let is_needed = schema::is_custom(&minted.type_name) && self.computed.contains(part);
             return (is_needed || self.inputs.contains(part)).then_some(Obstacle::InApp);
         }
-        if self.public.contains(part) || self.returned.contains(part) && may_be_returned_id(secret, part) {
+
+        // The resource of a handler may have moved to a stack that an earlier run did not have.
+        let has_leaked = self.in_stacks.leaked.contains(&secret.token);
+        let is_returned =
+            self.returned.contains(part) || self.in_stacks.settings.contains(&secret.token) && !has_leaked;
+        if self.public.contains(part) || is_returned && may_be_returned_id(secret, part) {
             return Some(Obstacle::Chance);
         }
 
-        let is_from_other_tool = self.foreign.contains(part) || self.leaked.contains(&secret.token);
+        let is_from_other_tool = self.foreign.contains(part) || has_leaked;
         if !is_credential || is_common(part) {
             let may_have_leaked = is_credential || is_from_other_tool && !is_common(part);
             return (!may_have_leaked || self.explained.contains(part)).then_some(Obstacle::Chance);

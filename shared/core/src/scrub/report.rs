@@ -95,6 +95,9 @@ pub struct Examined {
     /// Whether a value stays only for what the app deploys today, so that the next search has to judge the same objects again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_app: bool,
+    /// The references whose values stand in the objects, and count as settings.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub settings: BTreeSet<String>,
     /// Why the stack was not examined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
@@ -122,6 +125,7 @@ impl Examined {
             warnings: Vec::new(),
             postponed: false,
             depends_on_app: false,
+            settings: BTreeSet::new(),
             error: None,
             reads: Vec::new(),
             clean: None,
@@ -132,6 +136,7 @@ impl Examined {
     pub fn add(&mut self, findings: &Findings, dry_run: bool) {
         self.merge(findings.secrets(), |versions, more| versions + more);
         self.depends_on_app |= findings.depends_on_app;
+        self.settings.extend(findings.by_chance.keys().cloned());
 
         let outcome = match (dry_run, findings.left) {
             _ if findings.is_empty() => Outcome::Clean,
@@ -176,6 +181,13 @@ impl Examined {
                 }
             }
         }
+    }
+
+    /// Removes what only the search itself needs, and no report shows.
+    pub fn drop_notes(&mut self) {
+        self.clean = None;
+        self.depends_on_app = false;
+        self.settings.clear();
     }
 
     /// Returns the result for a unit that could not be examined.
