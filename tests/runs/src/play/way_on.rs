@@ -10,7 +10,7 @@ use crate::aws::cloud::{Refusal, queue_url};
 use crate::aws::region_of;
 use crate::aws::types::{ROLE_POLICY, id_of};
 use crate::check::{Invariant, Reason, Violation};
-use crate::history::Deploy;
+use crate::history::{Deploy, Rollback};
 use crate::run::{Failure, Run};
 use crate::synthesis::things::template;
 
@@ -98,6 +98,7 @@ impl Player<'_> {
         let is_named =
             STACKS.iter().any(|name| app_of(*name) == app && self.checker.view.stack(*name).app.is_some());
         let mut deploy = Deploy { app, is_named, ..Deploy::default() };
+        let mut has_rolled_back = false;
 
         loop {
             self.account.tell(|| "---- the way on".to_owned());
@@ -114,10 +115,17 @@ impl Player<'_> {
                 next.namesakes.push(namesake);
             }
 
-            if next == deploy {
-                return Ok(Some(failure.clone()));
+            if next != deploy {
+                deploy = next;
+                continue;
             }
-            deploy = next;
+
+            let hinted = rollback_in(&failure.hint, app).filter(|_| !has_rolled_back);
+            let Some(intent) = hinted.and_then(|rollback| self.rollback(&rollback)) else {
+                return Ok(Some(failure.clone()));
+            };
+            Box::pin(self.run(intent, None, &[])).await?;
+            has_rolled_back = true;
         }
     }
 
@@ -232,4 +240,13 @@ fn with_hint(deploy: &Deploy, hint: &str) -> Deploy {
         }
     }
     next
+}
+
+/// Returns the rollback of named stacks that a hint has as a command.
+fn rollback_in(hint: &str, app: usize) -> Option<Rollback> {
+    let (_, rest) = hint.split_once("`cdkdctl rollback ")?;
+    let names = rest.split('`').next()?.split(' ');
+
+    let stacks = names.map(|name| name.parse().ok()).collect::<Option<_>>()?;
+    Some(Rollback { app, stacks, ..Rollback::default() })
 }
