@@ -17,7 +17,8 @@
 //!
 //! `past` remembers the picture that each run has left. A plain rollback has to go back to before the last deploy, and no further than
 //! to the last complete one. With `RUN~1`, the picture has to be the one before that run. The incomplete run of an app with another name
-//! counts as complete, because no app undoes the runs of another. A retained queue has to return.
+//! counts as complete, because no app undoes the runs of another. For named stacks, so does one that has failed neither in them nor
+//! in their producers or consumers. A retained queue has to return.
 //!
 //! An update that AWS has reported as failed may have taken effect, and a later undo may return to the values before it.
 //! A second refusal excuses only the resource that it has hit, and a failed delete excuses no old resource. The undo is not checked if

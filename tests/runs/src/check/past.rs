@@ -9,6 +9,7 @@ use crate::app::{STACKS, Stack, StackName, app_of};
 use crate::aws::cloud::{Operation, Resource};
 use crate::aws::lambda::KEPT_REVISIONS;
 use crate::run::{Command, Intent, Run};
+use crate::synthesis::dependencies;
 
 /// How a stack looked when it had last published.
 #[derive(Clone, Debug)]
@@ -52,6 +53,8 @@ pub struct PastRun {
     pub name: String,
     pub purpose: Purpose,
     pub completion: Completion,
+    /// The stacks for which it is complete, whatever became of others: they, their producers and their consumers show its versions.
+    pub complete_for: BTreeSet<StackName>,
     /// The name of its app.
     pub app: Option<String>,
     /// Its stacks, without those that only follow.
@@ -88,6 +91,7 @@ impl Default for Past {
             name: String::new(),
             purpose: Purpose::Other,
             completion: Completion::Complete,
+            complete_for: BTreeSet::new(),
             app: None,
             members: STACKS.into(),
             chosen: BTreeSet::new(),
@@ -309,6 +313,7 @@ impl Scene<'_> {
             name: run.name().to_owned(),
             purpose,
             completion: self.completion(run),
+            complete_for: stacks(Self::is_complete_for),
             app: intent.settings.as_ref().and_then(|settings| settings.app.clone()),
             members: &intent.stacks | &intent.former,
             chosen: intent.chosen(),
@@ -336,6 +341,18 @@ impl Scene<'_> {
         let is_half_done = !intent.stacks.union(&intent.former).all(shows_version) && self.runs.len() == 1
             || run.outcomes.values().any(|outcome| outcome == "rolledBack");
         if is_half_done { Completion::Incomplete } else { Completion::Unknown }
+    }
+
+    fn is_complete_for(&self, run: &Run, stack: StackName) -> bool {
+        let versions = &run.intent.versions;
+        let app =
+            versions.iter().map(|(name, version)| (*name, self.checker.versions[*version].clone())).collect();
+
+        let shows_version = |name: &StackName| {
+            self.after.stack(*name).version == versions.get(name).copied()
+                && run.outcome(*name) != "rolledBack"
+        };
+        versions.contains_key(&stack) && tied_to(stack, &app).iter().all(shows_version)
     }
 
     fn may_have_changed(&self, run: &Run, stack: StackName) -> bool {
@@ -433,4 +450,24 @@ fn picture_of_only(run: &Run, found: &Picture) -> Picture {
         picture.insert(*stack, Rc::new(published));
     }
     picture
+}
+
+/// Returns a stack with its producers and its consumers, also through others.
+fn tied_to(stack: StackName, app: &BTreeMap<StackName, Stack>) -> BTreeSet<StackName> {
+    let mut producers = BTreeSet::from([stack]);
+    let mut consumers = producers.clone();
+
+    // Each round reaches one stack further.
+    for _ in app {
+        for (name, declared) in app {
+            let needs = dependencies(declared, app, |_| true);
+            if needs.iter().any(|need| consumers.contains(need)) {
+                consumers.insert(*name);
+            }
+            if producers.contains(name) {
+                producers.extend(needs);
+            }
+        }
+    }
+    &producers | &consumers
 }

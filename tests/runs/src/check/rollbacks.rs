@@ -159,7 +159,11 @@ fn is_target(rollback: &Run, reach: &Reach<'_>, run: &PastRun, stacks: &BTreeSet
     // An app never undoes the run of another one, which may have stacks that the first knows nothing of.
     let is_of_other_app =
         |undone: &&PastRun| run.app.is_some() && undone.app.is_some() && run.app != undone.app;
-    let is_complete = run.completion != Completion::Incomplete || reach.undone.iter().any(is_of_other_app);
+    // For named stacks, the failure of an unrelated stack does not count.
+    let named = &rollback.intent.named_stacks() & &run.members;
+    let is_complete = run.completion != Completion::Incomplete
+        || reach.undone.iter().any(is_of_other_app)
+        || !named.is_empty() && named.is_subset(&run.complete_for);
 
     rollback.intent.input["rollbackTo"] != "previous"
         || is_related && is_complete && run.purpose != Purpose::Redeploy
