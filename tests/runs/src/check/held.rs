@@ -17,7 +17,11 @@ impl Scene<'_> {
             else {
                 continue;
             };
-            let has_it = |stack: &char| self.after.stack(*stack).ids.values().any(|listed| listed == id);
+            // A destroy has given up what it retains, although that stays on record until the end.
+            let has_it = |stack: &char| {
+                let seen = self.after.stack(*stack);
+                !seen.is_being_destroyed && seen.ids.values().any(|listed| listed == id)
+            };
             let is_imported =
                 self.after.cloudformation.resources(IMPORTER).values().any(|listed| listed == id);
             // This is an earlier loss, which was allowed: the resource belonged to nobody, or CloudFormation has deleted the other.
