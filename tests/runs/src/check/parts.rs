@@ -30,7 +30,10 @@ impl Scene<'_> {
         // Only the app says that the stack which writes the switch comes first.
         let is_ordered =
             self.runs.len() == 1 && run.intent.stacks.contains(&name) && run.intent.settings.is_some();
-        let is_pending = exists && (run.outcome(name) == "deletesPending" || !seen.retired.is_empty());
+        let is_pending = exists
+            && (run.outcome(name) == "deletesPending"
+                || run.warns_of_pending_delete()
+                || !seen.retired.is_empty());
         let has_other_run =
             self.runs.len() > 1 && stack.optional.as_ref().is_some_and(|optional| optional.switch.is_some());
         let fits = exists == is_on(self.after) || !is_ordered && exists == is_on(self.before);
