@@ -116,10 +116,11 @@ impl Player<'_> {
     pub(super) fn note_past(&mut self, runs: &[Run]) {
         for run in runs {
             let intent = &run.intent;
-            // A change of the owner ends the expiry.
+            // A change of the owner ends the expiry. A stack that leaves gets no new owner.
             let app =
                 if runs.len() == 1 { intent.settings.as_ref().map(|settings| &settings.app) } else { None };
-            for stack in intent.chosen().into_iter().filter(|stack| run.outcome(*stack) == "deployed") {
+            let staying = &intent.chosen() - &intent.former;
+            for stack in staying.into_iter().filter(|stack| run.outcome(*stack) == "deployed") {
                 let seen = self.checker.view.stack(stack);
                 if seen.was_deployed && app.is_some_and(|app| *app != seen.app) {
                     self.may_expire.remove(&stack);
