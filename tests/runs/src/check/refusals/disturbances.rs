@@ -18,6 +18,13 @@ impl Scene<'_> {
             return self.faults.iter().any(Incident::is_cancellation);
         }
 
+        // A scrub that may not write down its result can only point to its log.
+        let has_lost_result =
+            |fault: &Incident| fault.is_lasting() && fault.request.contains("/scrub/examined-");
+        if failure.code == "ScrubIncomplete" && self.faults.iter().any(has_lost_result) {
+            return true;
+        }
+
         let said = format!("{} {}", failure.message, run.result);
         let is_named = said.contains(MESSAGE) || said.contains("S3 denied access");
 

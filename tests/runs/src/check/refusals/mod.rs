@@ -163,6 +163,7 @@ impl<'a> PlannedStacks<'a> {
                 [Refusal::AccessDenied, Refusal::InvalidRequest, Refusal::AlreadyExists, Refusal::NoHandler]
                     .into_iter()
                     .any(refused)
+                    || self.repeats_leftover_version()
                     || self.wants_taken_queue()
                     || self.wants_taken_fixed_name()
                     || self.wants_taken_proxy_export()
@@ -292,6 +293,20 @@ impl<'a> PlannedStacks<'a> {
             (false, true) if !is_of_others => Some(Reason::Unfinished),
             _ => Some(Reason::Lasting),
         }
+    }
+
+    /// Lambda publishes no second version of a function, also if a failed deploy had to leave the first in AWS.
+    fn repeats_leftover_version(&self) -> bool {
+        let failure = self.run.failure.as_ref();
+        let number =
+            failure.and_then(|failure| failure.message.split_once("has not changed since its version "));
+        let Some((_, number)) = number else { return false };
+
+        let before = self.scene.before;
+        let is_version = |id: &&String| id.contains(":function:") && id.ends_with(&format!(":{number}"));
+        let is_in_use =
+            |id: &String| STACKS.iter().any(|name| before.stack(*name).ids.values().any(|own| own == id));
+        before.resources.keys().filter(is_version).any(|id| !is_in_use(id))
     }
 
     fn is_protected(&self, name: StackName) -> bool {
@@ -559,7 +574,11 @@ impl<'a> PlannedStacks<'a> {
             let can_stay = before.export(export).is_some_and(|(from, _)| {
                 self.planned.get(&from).is_some_and(|source| !source.resources.is_empty())
             }) && self.exporter(export).is_none();
-            (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && can_stay
+            // After a destroy that has failed, nobody knows whether what the export names still exists.
+            let is_withdrawn = STACKS.iter().any(|name| before.stack(*name).withdrawn.contains(*export));
+            (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire)
+                && can_stay
+                && !is_withdrawn
         };
         let (retired, removed): (BTreeSet<&str>, BTreeSet<&str>) =
             removed.into_iter().partition(stays_for_importers);
