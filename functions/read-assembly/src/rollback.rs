@@ -297,9 +297,9 @@ async fn had_predecessor(
     key: &RecordKey,
     creation: &EntryKey,
 ) -> Result<bool> {
-    for runs in scope.possible_predecessors(key, creation).chunks(IN_FLIGHT) {
+    for runs in scope.possible_predecessors(creation).chunks(IN_FLIGHT) {
         let reads = runs.iter().map(|run| async move {
-            Ok::<_, Error>(scope.existed_after(key, run, &invocation.state.summary(run).await?))
+            Ok::<_, Error>(scope.existed_according_to(key, run, &invocation.state.summary(run).await?))
         });
         if let Some(existed) = try_concurrently(IN_FLIGHT, reads).await?.into_iter().flatten().next() {
             return Ok(existed);

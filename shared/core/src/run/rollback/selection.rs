@@ -108,10 +108,11 @@ impl<'a> RollbackScope<'a> {
         is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
     }
 
-    /// Returns the runs before the rollback point that may have had a stack which a later run has created, the newest first. A destroy
-    /// deletes the history of a stack, so only their summaries tell whether it is the first of its name.
-    pub fn possible_predecessors(&self, key: &RecordKey, creation: &EntryKey) -> Vec<&'a LoggedRun> {
-        if self.summary.stack(key).is_some() {
+    /// Returns the runs up to the rollback point that may have had a stack which a later run has created, the newest first. A destroy
+    /// deletes the history of a stack, so only their summaries tell whether it is the first of its name. The merged summary of the
+    /// attempts does not, because the stack may have been destroyed between two of them.
+    pub fn possible_predecessors(&self, creation: &EntryKey) -> Vec<&'a LoggedRun> {
+        if self.point.is_of(creation) {
             return Vec::new();
         }
 
@@ -119,15 +120,24 @@ impl<'a> RollbackScope<'a> {
         let is_related = |run: &&LoggedRun| {
             let is_alike =
                 |other: &LoggedRun| run.owner == other.owner || !run.changed.is_disjoint(&other.changed);
-            is_alike(self.run) || creator.is_some_and(is_alike)
+            run.at == self.point.at || is_alike(self.run) || creator.is_some_and(is_alike)
         };
-        let earlier = self.log.runs.iter().filter(|run| run.at < self.point.at && run.owner.is_some());
+        let earlier = self.log.runs.iter().filter(|run| run.at <= self.point.at && run.owner.is_some());
         earlier.filter(is_related).take(SEARCHED).collect()
     }
 
-    /// Says whether a stack existed after a run, if that run tells.
-    pub fn existed_after(&self, key: &RecordKey, run: &LoggedRun, summary: &DeploySummary) -> Option<bool> {
+    /// Says whether a stack existed at the rollback point, if this run tells and no later one does.
+    pub fn existed_according_to(
+        &self,
+        key: &RecordKey,
+        run: &LoggedRun,
+        summary: &DeploySummary,
+    ) -> Option<bool> {
         let stack = summary.stack(key)?;
+        if run.at == self.point.at {
+            return Some(self.existed(stack));
+        }
+
         // A first deploy that has failed may have left nothing.
         (!stack.is_new || self.log.is_marked_complete(run)).then_some(!stack.leaves)
     }

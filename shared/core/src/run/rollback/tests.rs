@@ -394,15 +394,34 @@ fn an_earlier_run_tells_that_a_stack_was_destroyed_before_its_name_came_back() {
         let account = account.deploy(2, None, &["~A"]).deploy(3, None, &["A", "+B"]);
         let log = account.log();
         let scope = account.scope(&log, "run-of-2");
-        let runs = scope.possible_predecessors(&key("B"), &entry_key(3, RunKind::Deploy, Before::New));
-        runs.iter()
-            .find_map(|run| scope.existed_after(&key("B"), run, &account.summaries[&run.at.as_millis()]))
+        let runs = scope.possible_predecessors(&entry_key(3, RunKind::Deploy, Before::New));
+        runs.iter().find_map(|run| {
+            scope.existed_according_to(&key("B"), run, &account.summaries[&run.at.as_millis()])
+        })
     };
 
     // The history of the first stack is gone, so its run has no entry there.
     assert_eq!(had_predecessor(Account::default().deploy(1, None, &["+A", "B"])), Some(true));
     assert_eq!(had_predecessor(Account::default().deploy(1, None, &["+A"])), None);
     assert_eq!(had_predecessor(Account::default().deploy(1, None, &["+A", "?B"]).incomplete()), None);
+}
+
+#[test]
+fn only_the_first_attempt_tells_that_a_stack_was_new_at_the_rollback_point() {
+    let had_predecessor = |first_attempt: &[&str]| {
+        let account = Account::default().deploy(1, None, &["+A", "B"]);
+        let account = account.deploy(2, None, first_attempt).incomplete().deploy(3, None, &["~A", "+B"]);
+        let log = account.log();
+        let scope = RollbackScope { summary: &account.summaries[&3], ..account.scope(&log, "run-of-2~1") };
+
+        let runs = scope.possible_predecessors(&entry_key(3, RunKind::Deploy, Before::New));
+        runs.iter().find_map(|run| {
+            scope.existed_according_to(&key("B"), run, &account.summaries[&run.at.as_millis()])
+        })
+    };
+
+    assert_eq!(had_predecessor(&["~A"]), Some(true));
+    assert_eq!(had_predecessor(&["~A", "?B"]), Some(false));
 }
 
 #[test]
