@@ -250,10 +250,14 @@ pub fn conflicts<'r>(
     let hint = if *claimed {
         format!("a run of `{}` is about to export it; rename one of the two exports", owner.stack)
     } else {
+        // A rollback that leaves out one of the owners is refused for the same reason.
+        let exporters = taken.iter().filter(|(.., claimed)| !claimed).map(|(_, key, _)| key.stack.root());
+        let exporters: BTreeSet<String> = exporters.map(|stack| stack.to_string()).collect();
         format!(
-            "rename one of the two exports, or remove that of `{0}` in a deploy first; both in one run works too, and \
-             `cdkdctl rollback {0} {1}` undoes a move that was interrupted",
+            "rename one of the two exports, or remove that of `{}` in a deploy first; both in one run works too, and \
+             `cdkdctl rollback {} {}` undoes a move that was interrupted",
             owner.stack,
+            Vec::from_iter(exporters).join(" "),
             own.stack.root()
         )
     };
@@ -532,6 +536,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_rollback_in_the_hint_has_each_owner_once() {
+        let names = ["X", "Y", "Z"].map(ExportName::from);
+        let owners = [("P1", &["X", "Z"][..]), ("P0", &["Y"])]
+            .map(|(stack, exports)| (key(stack), RecordReferences::of(&producer(stack, exports))));
+
+        let records = owners.iter().map(|(key, record)| (key, record));
+        let error = conflicts(&key("P2"), &names, &DroppedExports::new(), records).unwrap_err();
+        assert!(error.hint_text().unwrap().contains("`cdkdctl rollback P0 P1 P2`"), "{error}");
     }
 
     #[test]
