@@ -153,6 +153,7 @@ impl Player<'_> {
             Action::CollectGarbage => {
                 for _ in 0..2 {
                     runtime::sleep(DAY).await;
+                    self.account.s3.borrow_mut().expire_responses();
                     self.run(intent.clone(), None, &[]).await?;
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::time::Duration;
 
 use cdkd_aws::store::s3::{ObjectApi, Range, Read, Response, Version, VersionPage};
 use cdkd_aws::store::{Condition, Listed, Object};
@@ -11,7 +12,7 @@ use cdkd_core::timestamp::Timestamp;
 use cdkd_http::Failure;
 
 use super::faults::{self, Target, failure};
-use super::{SECRET, STATE_BUCKET, account};
+use super::{RUNS_BUCKET, SECRET, STATE_BUCKET, account};
 use crate::runtime;
 
 /// A version of an object. A delete marker has no content.
@@ -99,6 +100,18 @@ impl Buckets {
         }
         if bucket == STATE_BUCKET || content.is_some() {
             versions.push(Stored { id: self.versions, content });
+        }
+    }
+
+    /// Applies the lifecycle rule of the runs bucket for the responses of handlers (`infra/template.yaml`).
+    pub fn expire_responses(&mut self) {
+        let now = Timestamp::from_millis(runtime::now());
+        let is_old = |object: &Object| now.since(object.last_modified) >= Duration::from_hours(24);
+
+        let old = self.list(RUNS_BUCKET, "answers/").filter(|(_, object)| is_old(object));
+        let keys: Vec<String> = old.map(|(key, _)| key.to_owned()).collect();
+        for key in keys {
+            self.push(RUNS_BUCKET, &key, None);
         }
     }
 
