@@ -184,7 +184,8 @@ impl<'i> Handlers<'i> {
             Ok(handler) => handler,
             Err(error) => return Ok(Err(not_asked(error))),
         };
-        let deadline = intent.at + Duration::from_secs(seconds);
+        // The time counts from this request, because a run that has died may have stored the intent days ago.
+        let deadline = settings::now() + Duration::from_secs(seconds);
         let ticket = Ticket { operation: intent.operation, deadline, key };
 
         // The handler may have been asked before and may have answered since. Then it is not invoked a second
@@ -245,12 +246,9 @@ impl<'i> Handlers<'i> {
         let most = LIMIT as u64 + 1;
         let (bucket, key) = self.locate(&ticket.key);
         let Some(body) = self.0.aws.store.range(&bucket, key, 0, most).await? else {
-            return Ok(if settings::now() > ticket.deadline {
-                let message = "the handler did not respond in time (`ServiceTimeout`)".to_owned();
-                progress(failed("HandlerSilent", message), nameless(), None)
-            } else {
-                progress(Status::InProgress, None, None)
-            });
+            let status = custom::status_without_response(ticket.deadline, settings::now());
+            let identifier = if status == Status::InProgress { None } else { nameless() };
+            return Ok(progress(status, identifier, None));
         };
         let body = Zeroizing::new(body);
         let response = match parse_response(&body, ticket.operation) {

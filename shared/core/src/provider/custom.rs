@@ -3,17 +3,42 @@
 //! Source: AWS CloudFormation User Guide, "Custom resource request objects" and
 //! `AWS::CloudFormation::CustomResource`.
 
+use std::time::Duration;
+
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use super::Status;
 use crate::arn::Arn;
 use crate::error::{Code, Error, Result};
 use crate::secrets::attribute_store::is_kept;
 use crate::state::ResourceState;
+use crate::timestamp::Timestamp;
 use crate::value::{Node, Piece, Secret, Text};
 
 /// The longest time that a handler may take, in seconds. It is also the default for `ServiceTimeout`.
 const LONGEST: u64 = 3600;
+
+/// How long S3 keeps a response at least. `infra/template.yaml` has that lifecycle rule.
+const RESPONSE_LIFE: Duration = Duration::from_hours(24);
+
+/// The code of a call whose response S3 may have deleted before anybody has read it. The handler is then asked again.
+pub const RESPONSE_EXPIRED: &str = "ResponseExpired";
+
+/// Returns the status of a call that has no response. `deadline` is the time until which its handler has to respond.
+pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
+    let failed =
+        |code: &str, message: &str| Status::Failed { code: code.to_owned(), message: message.to_owned() };
+    let earliest_response = deadline - Duration::from_secs(LONGEST);
+
+    if now <= deadline {
+        Status::InProgress
+    } else if now < earliest_response + RESPONSE_LIFE {
+        failed("HandlerSilent", "the handler did not respond in time (`ServiceTimeout`)")
+    } else {
+        failed(RESPONSE_EXPIRED, "the response of the handler is no longer kept")
+    }
+}
 
 /// Creates the properties of a request: `{"ResourceProperties": …, "OldResourceProperties": …}`. Each scalar
 /// becomes a string, as in the requests of CloudFormation, and a dynamic reference to a secret stays as it is
@@ -131,6 +156,20 @@ mod tests {
                 "OldResourceProperties": {"N": "1"},
             })
         );
+    }
+
+    #[test]
+    fn a_missing_response_means_silence_only_while_s3_would_have_kept_it() {
+        let deadline = Timestamp::from_millis(1_796_070_352_000);
+        let code =
+            |hours: u64| match status_without_response(deadline, deadline + Duration::from_hours(hours)) {
+                Status::Failed { code, .. } => Some(code),
+                _ => None,
+            };
+
+        assert_eq!(code(0), None);
+        assert_eq!(code(22).as_deref(), Some("HandlerSilent"));
+        assert_eq!(code(23).as_deref(), Some(RESPONSE_EXPIRED));
     }
 
     #[test]

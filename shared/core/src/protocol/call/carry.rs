@@ -15,6 +15,7 @@ use crate::input::options::Wait;
 use crate::name::PhysicalId;
 use crate::protocol::journal::{Entry, Outcome, RecoveryStep, next_recovery_step};
 use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
+use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status, mark};
 use crate::schedule::backoff;
 use crate::services::Operation;
@@ -283,6 +284,10 @@ impl Carry {
         request.identifier = progress.identifier.take().or(request.identifier);
         progress.identifier.clone_from(&request.identifier);
 
+        // The handler may have done its work, and only it can tell.
+        if matches!(&progress.status, Status::Failed { code, .. } if code == RESPONSE_EXPIRED) {
+            return Self { may_have_arrived: true, ..self }.try_to_send(0);
+        }
         if progress.status != Status::InProgress {
             return self.finished(progress);
         }

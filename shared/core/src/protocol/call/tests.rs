@@ -6,6 +6,7 @@ use super::*;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
 use crate::protocol::journal::tests::intent;
+use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::{Progress, ProviderResult, Refused, Status};
 use crate::services::Operation;
 use crate::state::ResourceState;
@@ -467,9 +468,11 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
     };
     let there = || Reply::Model(Ok(Some(json!({}))));
     let done = || progress(Status::Success, None);
+    let expired = || progress(event_failed(RESPONSE_EXPIRED), None);
     let table = [
         ("polled", Operation::Delete, Some("t"), vec![done()], "done url+remove"),
         ("failed", Operation::Delete, Some("t"), vec![progress(event_failed("X"), None)], "failed X"),
+        ("asked again", Operation::Delete, Some("t"), vec![expired(), done()], "done url+remove"),
         ("forgotten", Operation::Delete, Some("t"), vec![gone()], "failed NotSent"),
         (
             "sent again",
