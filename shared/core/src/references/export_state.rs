@@ -233,13 +233,18 @@ pub fn conflicts<'r>(
 ) -> Result<()> {
     // Each entry has a name, its owner, and whether that owner has only claimed it.
     let mut taken: Vec<(ExportName, &RecordKey, bool)> = Vec::new();
+    // A rollback needs each of these stacks, also one that would give up its export in this run.
+    let mut exporters = BTreeSet::new();
     for (key, record) in records {
         if key == own || key.region != own.region {
             continue;
         }
-        for name in names {
-            if record.owns(name) && !dropped.contains(&(key.clone(), name.clone())) {
-                let claimed = !record.exports.contains_key(name) && record.claims.contains(name);
+        for name in names.iter().filter(|name| record.owns(name)) {
+            let claimed = !record.exports.contains_key(name) && record.claims.contains(name);
+            if !claimed {
+                exporters.insert(key.stack.root().to_string());
+            }
+            if !dropped.contains(&(key.clone(), name.clone())) {
                 taken.push((name.clone(), key, claimed));
             }
         }
@@ -250,9 +255,6 @@ pub fn conflicts<'r>(
     let hint = if *claimed {
         format!("a run of `{}` is about to export it; rename one of the two exports", owner.stack)
     } else {
-        // A rollback that leaves out one of the owners is refused for the same reason.
-        let exporters = taken.iter().filter(|(.., claimed)| !claimed).map(|(_, key, _)| key.stack.root());
-        let exporters: BTreeSet<String> = exporters.map(|stack| stack.to_string()).collect();
         format!(
             "rename one of the two exports, or remove that of `{}` in a deploy first; both in one run works too, and \
              `cdkdctl rollback {} {}` undoes a move that was interrupted",
@@ -545,7 +547,8 @@ mod tests {
             .map(|(stack, exports)| (key(stack), RecordReferences::of(&producer(stack, exports))));
 
         let records = owners.iter().map(|(key, record)| (key, record));
-        let error = conflicts(&key("P2"), &names, &DroppedExports::new(), records).unwrap_err();
+        let dropped: DroppedExports = [(key("P0"), "Y".into())].into();
+        let error = conflicts(&key("P2"), &names, &dropped, records).unwrap_err();
         assert!(error.hint_text().unwrap().contains("`cdkdctl rollback P0 P1 P2`"), "{error}");
     }
 
