@@ -543,13 +543,13 @@ mod tests {
     #[test]
     fn the_rollback_in_the_hint_has_each_owner_once() {
         let names = ["X", "Y", "Z"].map(ExportName::from);
-        let owners = [("P1", &["X", "Z"][..]), ("P0", &["Y"])]
+        let owners = [("P1", &["X", "Z"][..]), ("P3", &["Y"])]
             .map(|(stack, exports)| (key(stack), RecordReferences::of(&producer(stack, exports))));
 
         let records = owners.iter().map(|(key, record)| (key, record));
-        let dropped: DroppedExports = [(key("P0"), "Y".into())].into();
+        let dropped: DroppedExports = [(key("P3"), "Y".into())].into();
         let error = conflicts(&key("P2"), &names, &dropped, records).unwrap_err();
-        assert!(error.hint_text().unwrap().contains("`cdkdctl rollback P0 P1 P2`"), "{error}");
+        assert!(error.hint_text().unwrap().contains("`cdkdctl rollback P1 P3 P2`"), "{error}");
     }
 
     #[test]
