@@ -189,7 +189,7 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
         if first.text.lines().any(cdkd_offline::is_too_wide) {
             return Err(Error::new(Code::InternalError, "the plan is wider than 80 columns"));
         }
-        let findings = cdkd_core::stack_plan::diagnostics::check_properties(&first.plan);
+        let findings = cdkd_core::stack_plan::checks::diagnostics::check_properties(&first.plan);
         for warning in findings.warnings {
             println!("warning for {}: {warning}", stack.name);
         }

@@ -8,9 +8,9 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::observations;
 use cdkd_core::drift::settings::properties_that_name;
 use cdkd_core::provider::single_resource_stack::deleted_by_hand;
+use cdkd_core::stack_plan::changes::snapshots::{marked_for_renewal, published_function, showing};
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::owners::accept_items;
-use cdkd_core::stack_plan::snapshots::{marked_for_renewal, published_function, showing};
 use cdkd_core::state::{Change, Deploy, Record, ResourceState};
 use cdkd_core::{Result, schema};
 

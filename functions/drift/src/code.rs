@@ -2,8 +2,8 @@
 
 use cdkd_aws::providers::function_code::{AssetHash, FunctionCode};
 use cdkd_core::drift::code::{CODE, CodeComparison, CodeHash, CodeSource, LiveCode, difference};
+use cdkd_core::stack_plan::changes::snapshots::{follows_code, published_function};
 use cdkd_core::stack_plan::live::resource::Resource;
-use cdkd_core::stack_plan::snapshots::{follows_code, published_function};
 use cdkd_core::state::ResourceState;
 use cdkd_core::{Code, Result};
 

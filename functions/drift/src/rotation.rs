@@ -3,9 +3,9 @@
 use cdkd_core::drift::rotation::{
     OutdatedText, SecretComparison, SecretText, can_be_delivered, secret_texts,
 };
+use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::resource::Resource;
-use cdkd_core::stack_plan::snapshots::published_function;
 use cdkd_core::state::ResourceState;
 use serde_json::json;
 

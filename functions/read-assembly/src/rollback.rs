@@ -22,7 +22,7 @@ use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::rollback::{PREVIOUS, Returning, notice_of_lookups};
 use cdkd_core::run::selection::{Member, Members, Records, RollbackStacks};
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
-use cdkd_core::stack_plan::restoration::Restoration;
+use cdkd_core::stack_plan::rollback::resources::Restoration;
 use cdkd_core::state::Record;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};

@@ -7,7 +7,7 @@ use cdkd_aws::store::owners::{Wanted, check_unowned};
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{PhysicalId, RecordKey};
 use cdkd_core::run::plan::{Deployment, RunPlan};
-use cdkd_core::stack_plan::diagnostics::fixed_names;
+use cdkd_core::stack_plan::checks::diagnostics::fixed_names;
 use cdkd_core::{Error, Result};
 use indexmap::IndexMap;
 

@@ -3,7 +3,7 @@
 use cdkd_aws::Invocation;
 use cdkd_core::name::Region;
 use cdkd_core::provider::{identifiers, located};
-use cdkd_core::stack_plan::masked::{readable_masked_attributes, unmask_attributes};
+use cdkd_core::stack_plan::changes::masked::{readable_masked_attributes, unmask_attributes};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, Result};
 

@@ -8,7 +8,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::Error;
 use cdkd_core::run::plan::{Deployment, Prediction, RunPlan};
 use cdkd_core::stack_plan::Operation;
-use cdkd_core::stack_plan::diagnostics::{FixedName, check_properties, fixed_names};
+use cdkd_core::stack_plan::checks::diagnostics::{FixedName, check_properties, fixed_names};
 
 use crate::each;
 

@@ -7,8 +7,8 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::stack_plan::Plan;
-use cdkd_core::stack_plan::restoration::{Earlier, Restoration};
-use cdkd_core::stack_plan::retained::{
+use cdkd_core::stack_plan::rollback::resources::{Earlier, Restoration};
+use cdkd_core::stack_plan::rollback::retained::{
     RetainedInAws, RetainedResources, is_on_record, predecessors, retained_under,
 };
 use cdkd_core::state::ResourceState;

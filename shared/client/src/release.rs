@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_cloudformation::Client as CloudFormation;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::proxy;
-use cdkd_core::references::remains::Remains;
+use cdkd_core::references::unadopted::Remains;
 use cdkd_core::release;
 use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::state::{Import, Record};

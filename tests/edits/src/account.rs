@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use cdkd_core::schema;
-use cdkd_core::stack_plan::update_route::Route;
+use cdkd_core::stack_plan::changes::update_route::Route;
 use cdkd_test_support::laws::{self, DeployedApp};
 use cdkd_test_support::picture::{Ignored, Picture, text};
 use cdkd_test_support::settings_secret::Settings;

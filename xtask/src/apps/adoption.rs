@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use cdkd_core::resource_types::facts;
 use cdkd_core::schema;
-use cdkd_core::stack_plan::diagnostics::check_properties;
+use cdkd_core::stack_plan::checks::diagnostics::check_properties;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::for_cloudformation::in_ascii;

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use cdkd_build::workspace;
 use cdkd_core::name::RecordKey;
 use cdkd_core::schema::{PropertyPath, TypeSchema};
-use cdkd_core::stack_plan::update_route::{Route, blames_model};
+use cdkd_core::stack_plan::changes::update_route::{Route, blames_model};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, services, stack_plan};
 use serde_json::{Value, json};

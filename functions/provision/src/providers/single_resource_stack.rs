@@ -17,7 +17,7 @@ use cdkd_core::provider::single_resource_stack::{self, is_made_by_cloudformation
 use cdkd_core::provider::{
     Address, Intent, Open, Progress, Provider, ProviderKind, ProviderResult, Sent, Status,
 };
-use cdkd_core::references::remains;
+use cdkd_core::references::unadopted;
 use cdkd_core::run::documents::adoption::ProbedResource;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
@@ -68,7 +68,7 @@ impl Provider for StackProvider<'_> {
 
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(async move {
-            let response = match remains::Address::parse(address.identifier) {
+            let response = match unadopted::Address::parse(address.identifier) {
                 Some(place) => self.remaining(place).read(address.type_name).await,
                 None => self.context.stacks().read(address.type_name, address.identifier).await,
             };
@@ -85,7 +85,7 @@ impl Provider for StackProvider<'_> {
             let secrets = &self.context.secrets;
             // The delete of a remaining resource can be sent again at any time. If the resource is gone, that does
             // not happen, so nothing else would delete its stack.
-            if let Some(place) = remains::Address::parse(address.identifier) {
+            if let Some(place) = unadopted::Address::parse(address.identifier) {
                 secrets.gated(self.remaining(place).delete_empty_stack().await, |()| ())?;
                 return Ok(None);
             }
@@ -134,7 +134,7 @@ impl<'s> StackProvider<'s> {
         Self { context, waiting: RefCell::default(), has_failed: Cell::new(false), turn: Mutex::default() }
     }
 
-    fn remaining<'a>(&'a self, address: remains::Address<'a>) -> RemainingResource<'a> {
+    fn remaining<'a>(&'a self, address: unadopted::Address<'a>) -> RemainingResource<'a> {
         RemainingResource { stacks: self.context.stacks(), address, turn: &self.turn }
     }
 
@@ -165,7 +165,7 @@ impl<'s> StackProvider<'s> {
     async fn probed_attributes(
         &self,
         call: Sent<'_>,
-        place: remains::Address<'_>,
+        place: unadopted::Address<'_>,
     ) -> Result<serde_json::Map<String, Value>> {
         let mut used = call.intent.used_attributes.clone();
         if used.is_empty() {
@@ -230,17 +230,17 @@ impl<'s> StackProvider<'s> {
                 return Ok(Err(refused));
             }
         }
-        let address = intent.identifier.as_deref().and_then(remains::Address::parse);
+        let address = intent.identifier.as_deref().and_then(unadopted::Address::parse);
         if let Some(address) = address
             && intent.operation != Operation::Create
         {
             let custom = intent.new_state().filter(|_| schema::is_custom(&intent.type_name));
             let for_handler = custom.and_then(|state| {
-                remains::handler_properties(&state.lifted(), address.stack, &record.borrow())
+                unadopted::handler_properties(&state.lifted(), address.stack, &record.borrow())
             });
             return Ok(self.remaining(address).send(&intent, for_handler.as_ref().unwrap_or(desired)).await);
         }
-        if let Some(address) = handle.as_ref().and_then(|(_, state)| remains::Address::from_state(state)) {
+        if let Some(address) = handle.as_ref().and_then(|(_, state)| unadopted::Address::from_state(state)) {
             return Ok(self.remaining(address).refuse_new_wait());
         }
         match self.context.stacks().send(&intent, desired, handle.as_ref()).await {
@@ -311,7 +311,7 @@ impl<'s> StackProvider<'s> {
             return true;
         }
         loop {
-            let response = match remains::Address::parse(stack) {
+            let response = match unadopted::Address::parse(stack) {
                 Some(address) => self.remaining(address).leave().await.map(|()| true),
                 None => self.context.stacks().leave_resource(stack).await,
             };

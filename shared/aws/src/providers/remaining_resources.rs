@@ -1,4 +1,4 @@
-//! Changes and deletes the resources that [remain](cdkd_core::references::remains) in adopted stacks of CloudFormation.
+//! Changes and deletes the resources that [remain](cdkd_core::references::unadopted) in adopted stacks of CloudFormation.
 //!
 //! Several resources share a stack, so its status does not tell what has become of one call. Its template does, because
 //! CloudFormation returns to the earlier one if an update fails.
@@ -11,7 +11,7 @@ use cdkd_core::protocol::stack_status::{failure_in, has_failed_rollback, is_busy
 use cdkd_core::provider::single_resource_stack::{self};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::remains::{Address, Remains};
+use cdkd_core::references::unadopted::{Address, Remains};
 use cdkd_core::resource_types::Service;
 use cdkd_core::schema;
 use cdkd_core::services::Operation;

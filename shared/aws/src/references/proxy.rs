@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::remains::Remains;
+use cdkd_core::references::unadopted::Remains;
 use cdkd_core::resource_types::Service;
 use cdkd_core::{Code, Error, NextCommand, Result};
 use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, StackState, TemplateSource};

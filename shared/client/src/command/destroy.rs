@@ -13,7 +13,7 @@ use cdkd_core::render::plan::security;
 use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::documents::constructs::Constructs;
 use cdkd_core::run::queue::order;
-use cdkd_core::stack_plan::losses::deletes_data;
+use cdkd_core::stack_plan::removal::losses::deletes_data;
 use cdkd_core::stack_plan::view::{Around, view};
 use cdkd_core::stack_plan::{self, Retained};
 use cdkd_core::state::Record;

@@ -2,7 +2,7 @@
 
 use cdkd_core::assembly::stack_policy::ALLOW_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::remains::Remains;
+use cdkd_core::references::unadopted::Remains;
 use cdkd_core::release::{Deployed, ImportedResource};
 use cdkd_core::template::for_cloudformation::{is_retained, retained};
 use cdkd_http::stacks::{ChangeSetKind, StackSettings};

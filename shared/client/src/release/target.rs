@@ -3,7 +3,7 @@
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
 use cdkd_core::assembly::stack_policy::DENY_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::remains::Remains;
+use cdkd_core::references::unadopted::Remains;
 use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use serde_json::Value;

@@ -166,7 +166,7 @@ mod tests {
 
     use super::CodeComparison::{Differs, Same, Unknown};
     use super::*;
-    use crate::stack_plan::snapshots::follows_code;
+    use crate::stack_plan::changes::snapshots::follows_code;
 
     fn live(code: &Value) -> LiveCode {
         let hash = "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=";

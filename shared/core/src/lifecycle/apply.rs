@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::adopt::Adoption;
+use super::adoption::record::Adoption;
 use super::engine::{Engine, RecordedResource, finish, put};
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
@@ -18,7 +18,7 @@ use crate::input::options::Wait;
 use crate::name::PhysicalId;
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Fault, Subject, choose, schema_of};
-use crate::references::remains::Address;
+use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};
 use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
@@ -27,7 +27,7 @@ use crate::secrets::placeholders::SecretPlaceholders;
 use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
 use crate::stack_plan::live::owners::as_planned;
 use crate::stack_plan::ownership::has_generated_id;
-use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::rollback::resources::Restoration;
 use crate::stack_plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceState};
@@ -350,7 +350,7 @@ impl<'d> Deploy<'d> {
                 .detail("logicalId", &step.address));
         }
 
-        stack_plan::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
+        stack_plan::values::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }

@@ -20,8 +20,8 @@ use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
 use crate::stack_plan::identity::{self, Described, ResourceIdentity};
-use crate::stack_plan::leftovers::needs_consent;
 use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
+use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::stack_plan::{self, Step};
 use crate::state::{Change, DeletionPolicy, Origin, ProvisionedBy, ResourceState};
 

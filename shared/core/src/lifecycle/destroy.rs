@@ -3,8 +3,8 @@
 
 use super::engine::{Engine, RecordedResource};
 use super::phases::Worked;
+use super::rollback::orphaned;
 use super::steps::StepEnd;
-use super::undo::orphaned;
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::stack_plan::{self, Operation, Step};

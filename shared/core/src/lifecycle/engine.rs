@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures::channel::mpsc::UnboundedSender;
 use futures::lock::{Mutex, OwnedMutexGuard};
 
-use super::early::Interrupt;
-use super::give_up::GivingUp;
+use super::between_stacks::early::Interrupt;
 use super::host::{Host, Reach};
+use super::recovery::give_up::GivingUp;
 use super::step_log::StepLog;
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
@@ -68,7 +68,7 @@ pub struct Engine<'h> {
 
 /// A resource state of the record, or one that waits for its delete.
 #[derive(Clone, Debug)]
-pub(super) struct RecordedResource {
+pub(crate) struct RecordedResource {
     pub address: ResourceAddress,
     pub state: ResourceState,
     pub is_pending: bool,

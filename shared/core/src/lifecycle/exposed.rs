@@ -3,9 +3,9 @@
 
 use serde_json::{Map, Value};
 
+use super::adoption::used_attributes::names_in;
 use super::engine::{Engine, all_recorded, put};
 use super::masked::keep_snapshots_current;
-use super::used_attributes::names_in;
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::json::{edit_strings, strings};

@@ -8,7 +8,7 @@ use crate::provider::ProviderKind;
 use crate::secrets::attribute_store::named_in;
 use crate::secrets::placeholders::{has_placeholder, lift};
 use crate::services::Operation;
-use crate::stack_plan::update_route::fits_template;
+use crate::stack_plan::changes::update_route::fits_template;
 use crate::value::{Node, Piece};
 
 pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {

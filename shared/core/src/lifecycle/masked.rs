@@ -1,4 +1,4 @@
-//! Finds out what [masked values](crate::stack_plan::masked) stand for, so that they alone change nothing.
+//! Finds out what [masked values](crate::stack_plan::changes::masked) stand for, so that they alone change nothing.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,12 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::provider::{Address, Subject, choose};
 use crate::secrets::comparison::{Comparison, UndecidedValue};
-use crate::stack_plan::masked::{assume_same, name_values, readable_masked_attributes, undecided_pointers};
+use crate::stack_plan::changes::masked::{
+    assume_same, name_values, readable_masked_attributes, undecided_pointers,
+};
+use crate::stack_plan::changes::snapshots;
+use crate::stack_plan::changes::snapshots::Capture;
 use crate::stack_plan::masked_responses::RestoredResponse;
-use crate::stack_plan::snapshots::{self, Capture};
 use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::state::{Change, Record, ResourceState};
 

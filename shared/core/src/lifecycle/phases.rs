@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::adopt::Adoption;
+use super::adoption::record::Adoption;
 use super::apply::Deploy;
+use super::between_stacks::offers::Offers;
 use super::engine::Engine;
-use super::offers::Offers;
+use super::rollback::{Rollback, UndoScope, is_slow_create};
 use super::steps::StepEnd;
-use super::undo::{Rollback, UndoScope, is_slow_create};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
@@ -22,7 +22,7 @@ use crate::run::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::safeguard::Safeguard;
-use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::rollback::resources::Restoration;
 use crate::stack_plan::{self, Plan, Step};
 use crate::state::tree::unfinished_resources;
 use crate::template::macros::{Expansion, MacroCheck};

@@ -20,7 +20,7 @@ const MOST_STEPS: usize = 100;
 
 /// How a step ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StepEnd {
+pub(crate) enum StepEnd {
     /// Some of its calls have not ended. A later invocation continues with the step.
     Unfinished,
     /// It uses an attribute that AWS does not return yet, because the resource is still being created. It

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::found_values::forget_found_values;
+use super::rollback::found_values::forget_found_values;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
@@ -24,7 +24,7 @@ use crate::value::{Node, Reason};
 
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
-pub(super) struct Target<'a> {
+pub(crate) struct Target<'a> {
     /// For a resource of a nested stack, this begins with the path of that stack.
     pub address: &'a ResourceAddress,
     /// How resources of this type are made.
@@ -53,7 +53,7 @@ pub(super) struct Target<'a> {
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
     pub keeps_old: bool,
-    /// Whether the properties are those of an earlier deploy, so that what is [irreversible](stack_plan::irreversible) may stay.
+    /// Whether the properties are those of an earlier deploy, so that what is [irreversible](stack_plan::rollback::irreversible) may stay.
     pub goes_back: bool,
     /// See [`Request::used_attributes`].
     pub used_attributes: Vec<UsedAttribute>,
@@ -97,7 +97,7 @@ impl<'a> Target<'a> {
             restores: Some(state),
             keeps_old: false,
             goes_back: true,
-            used_attributes: super::used_attributes::on_record(address, state),
+            used_attributes: super::adoption::used_attributes::on_record(address, state),
         })
     }
 

@@ -11,9 +11,10 @@ use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
 use crate::provider::{Intent, ProviderKind};
 use crate::schema;
 use crate::services::Operation;
-use crate::stack_plan::delete_route::DeleteWithTemplate;
+use crate::stack_plan::changes::update_route;
+use crate::stack_plan::changes::update_route::{Route, falls_back, fits_template};
 use crate::stack_plan::import_template;
-use crate::stack_plan::update_route::{self, Route, falls_back, fits_template};
+use crate::stack_plan::removal::delete_route::DeleteWithTemplate;
 use crate::state::ResourceState;
 
 /// One update of a resource.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::create::superseded;
 use super::engine::{Engine, finish, put};
-use super::found_values::restore_found_values;
+use super::rollback::found_values::restore_found_values;
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
 use crate::error::Result;
@@ -15,7 +15,7 @@ use crate::provider::{ProviderKind, custom};
 use crate::resource_types::{IntermediateState, facts};
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
-use crate::stack_plan::irreversible;
+use crate::stack_plan::rollback::irreversible;
 use crate::state::{Change, ResourceState};
 use crate::value::GeneratedSecret;
 use crate::{schema, stack_plan};

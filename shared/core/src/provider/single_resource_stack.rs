@@ -10,7 +10,7 @@ use super::identifiers;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType, StackName};
-use crate::references::remains::Address;
+use crate::references::unadopted::Address;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, patched};
 use crate::services::{self, deletes};
@@ -111,7 +111,7 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
         && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
 }
 
-/// Whether an adopted resource [remains](crate::references::remains) in its stack: CloudFormation cannot import it, and so it
+/// Whether an adopted resource [remains](crate::references::unadopted) in its stack: CloudFormation cannot import it, and so it
 /// could never go back.
 pub(crate) fn has_to_remain(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)

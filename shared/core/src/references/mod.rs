@@ -32,10 +32,10 @@ pub mod planned_stacks;
 pub mod proxy;
 pub(crate) mod read_values;
 pub mod readers;
-pub mod remains;
 pub mod removed;
 pub mod resolve;
 pub mod scan;
+pub mod unadopted;
 
 pub(crate) use identities::contains_name;
 

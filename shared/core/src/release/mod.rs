@@ -39,7 +39,7 @@ use crate::provider::single_resource_stack::{
     identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
 };
 use crate::provider::{identifiers, located};
-use crate::references::remains::Address;
+use crate::references::unadopted::Address;
 use crate::resource_types::facts;
 use crate::revision::Revision;
 use crate::services::deletes::is_rule;
@@ -340,7 +340,7 @@ enum Way {
     Import(ImportedResource),
     Move(MovedResource),
     Anew,
-    /// It has [remained](crate::references::remains) in the stack.
+    /// It has [remained](crate::references::unadopted) in the stack.
     Stay,
 }
 

@@ -17,7 +17,7 @@ use crate::json::{edit_strings, strings};
 use crate::name::{RecordKey, ResourceType};
 use crate::next_command::NextCommand;
 use crate::provider::single_resource_stack::{known_name, without_attributes};
-use crate::references::remains::Address;
+use crate::references::unadopted::Address;
 use crate::resource_types::{import_ignores, import_writes_nothing};
 use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;

@@ -8,7 +8,7 @@ use crate::references::origins;
 use crate::references::proxy::{self, ProxyPlan};
 use crate::run::steps::resolve::{Planned, UnplannedStack, before};
 use crate::stack_plan::Plan;
-use crate::stack_plan::provenance::fingerprint;
+use crate::stack_plan::values::provenance::fingerprint;
 use crate::template::Template;
 
 pub(super) fn is_secret(entry: &OutputEntry) -> bool {

@@ -9,7 +9,7 @@ use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::revision::Revision;
 use crate::secrets::pattern::Pattern;
-use crate::stack_plan::masked::undecided_pointers;
+use crate::stack_plan::changes::masked::undecided_pointers;
 use crate::state::Record;
 use crate::template::parse_document;
 

@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, HashSet};
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::deletes::{deletes_in, deletion_policy};
-use super::masked;
-use super::pins::Pins;
-use super::planned_values::{PlannedChange, PlannedResources};
-use super::recorded::can_be_read;
-use super::restoration::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
-use super::snapshots::{Capture, Freshness};
-use super::validation::{
+use super::changes::masked;
+use super::changes::pins::Pins;
+use super::changes::snapshots::{Capture, Freshness};
+use super::checks::validation::{
     check_length, check_missing_stack, check_names, check_parts, check_service_only, place,
 };
+use super::removal::deletes::{deletes_in, deletion_policy};
+use super::rollback::resources::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
+use super::values::planned_values::{PlannedChange, PlannedResources};
+use super::values::recorded::can_be_read;
 use super::{
     Operation, Phase, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested,
     patch, replacement_policy, typical_seconds, weights, with_stack_tags,
@@ -25,7 +25,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Error, Result};
 use crate::name::LogicalId;
 use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
-use crate::references::remains::Address;
+use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};
 use crate::schedule::reachable;
 use crate::schema;
@@ -122,9 +122,9 @@ pub(crate) fn build_restoring(
                 }
 
                 warnings.extend(warning_of_type(&step));
-                warnings.extend(super::update_route::warnings(&step));
-                warnings.extend(super::rotation::warning_about_new_value(&step));
-                warnings.extend(super::release_warnings::for_step(&step, record));
+                warnings.extend(super::changes::update_route::warnings(&step));
+                warnings.extend(super::changes::rotation::warning_about_new_value(&step));
+                warnings.extend(super::adoption::release_warnings::for_step(&step, record));
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,
@@ -135,8 +135,8 @@ pub(crate) fn build_restoring(
     Error::all(errors)?;
     warnings.extend(planner.warnings.take());
     warnings.extend(record.warnings_of_unanswered_creates());
-    warnings.extend(super::release_warnings::for_moves(tree, record));
-    warnings.extend(super::default_rules::warnings(&applies, record, restoration.is_some()));
+    warnings.extend(super::adoption::release_warnings::for_moves(tree, record));
+    warnings.extend(super::checks::default_rules::warnings(&applies, record, restoration.is_some()));
 
     wait_only_for_steps(&mut applies, &needs);
 
@@ -150,7 +150,7 @@ pub(crate) fn build_restoring(
     }
 
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
-    warnings.extend(super::parts::warnings(applies.iter().chain(&deletes)));
+    warnings.extend(super::removal::parts::warnings(applies.iter().chain(&deletes)));
 
     let mut plan = Plan {
         parameters: tree
@@ -585,7 +585,7 @@ impl Planner<'_> {
         };
 
         let has_data_volume =
-            state.as_ref().is_some_and(|old| super::losses::has_data_volume(old, self.record));
+            state.as_ref().is_some_and(|old| super::removal::losses::has_data_volume(old, self.record));
 
         Ok(Step {
             id: address.to_owned(),

@@ -6,10 +6,10 @@
 
 use serde_json::Value;
 
+use super::changes::update_route::replacing_paths;
 use super::live::compare::is_nothing;
 use super::live::imported::unconfirmed_properties;
 use super::live::properties::{ForeignTexts, LiveModel, LiveProperties, has_hidden_text};
-use super::update_route::replacing_paths;
 use crate::json::strings;
 use crate::resource_types::import_writes_nothing;
 use crate::schema::{TypeSchema, ValueType, loosely_equal};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::masked::has_mask;
+use super::changes::masked::has_mask;
 use crate::address::ResourceAddress;
 use crate::json;
 use crate::provider::{Subject, choose};

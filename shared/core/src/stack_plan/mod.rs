@@ -2,93 +2,70 @@
 //!
 //! [`view`] has the plan as people and the review function get it. [`crate::run::plan`] combines the plans of all stacks of a run.
 
-mod adopt;
-mod attributes;
+mod adoption;
 mod build;
-mod calls;
-pub(crate) mod companions;
+pub mod changes;
+pub mod checks;
 mod coordination;
-mod default_rules;
-pub(crate) mod delete_route;
-mod deletes;
-pub mod diagnostics;
-mod diff;
+pub(crate) mod drift_revert;
 mod early;
-mod echoes;
-pub(crate) mod failed_delete;
+mod iam_propagation;
 pub mod identity;
 pub mod import_template;
-pub(crate) mod irreversible;
-pub mod leftovers;
 pub mod live;
-pub mod losses;
-pub mod masked;
 pub(crate) mod masked_responses;
 mod nested;
 mod order;
 pub mod ownership;
-mod parts;
-mod permissions;
-pub mod pins;
-mod planned_values;
-pub mod provenance;
-mod recorded;
-pub(crate) mod regional_exports;
-mod release_warnings;
-mod removed;
-mod replacement;
-mod resource_import;
-pub mod restoration;
-pub mod retained;
-pub(crate) mod revert;
-pub(crate) mod rights;
-mod rotation;
-pub mod snapshots;
-mod tags;
+pub(crate) mod permission_changes;
+mod providers;
+pub mod removal;
+pub mod rollback;
 #[cfg(test)]
 mod tests;
-pub mod update_route;
-mod validation;
+pub mod values;
 pub mod view;
 
 use std::collections::BTreeMap;
 
-pub use adopt::{adopt, check_adoption, warn_of_remaining_resources};
+pub(crate) use adoption::resource_import::{adopt_existing, check_id_of_policy, no_identifier};
+pub use adoption::stack::{adopt, check_adoption, warn_of_remaining_resources};
 pub use build::{build, is_wanted};
 pub(crate) use build::{build_restoring, differs_on_record, is_wanted_in};
+pub(crate) use changes::diff::{changes_shared_list, kept_by_aws, shared_lists, take_spelling};
+pub use changes::diff::{
+    comparable, complete_patch, depends_on_model, keep_items_of_others, patch, updatable,
+};
+pub use changes::echoes::drop_refused_echoes;
+pub(crate) use changes::echoes::has_refused_echoes;
+pub use changes::replacement::{PropertyChange, RequiredChange, check_identity};
+pub(crate) use changes::replacement::{fixed_identity, is_deleted_first, replacement_policy};
+pub(crate) use changes::rotation::{changed_generator, overwrites_secret, refresh_secrets};
+pub(crate) use changes::tags::changes_tags;
+pub use changes::tags::{is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags};
+pub(crate) use checks::validation::check_service_only;
+pub use checks::validation::check_types;
 pub use coordination::Coordination;
-pub use deletes::{Retained, deletes, destroy};
-pub(crate) use deletes::{deletes_in, is_deleted, is_deleting, policy_of};
-pub(crate) use diff::{changes_shared_list, kept_by_aws, shared_lists, take_spelling};
-pub use diff::{comparable, complete_patch, depends_on_model, keep_items_of_others, patch, updatable};
 pub use early::can_use_early;
 pub(crate) use early::{early_needs, is_usable_early, stabilize_later};
-pub use echoes::drop_refused_echoes;
-pub(crate) use echoes::has_refused_echoes;
+pub(crate) use iam_propagation::{
+    changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions,
+};
 use indexmap::IndexMap;
 pub use nested::new_stack_id;
 pub(crate) use order::dependencies_first;
 pub use order::{typical_seconds, weights};
-pub(crate) use parts::deleted_with_parent;
-pub(crate) use permissions::{
-    changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions,
-};
-pub(crate) use planned_values::{PlannedResources, has_to_be_read};
-pub use recorded::Recorded;
-pub(crate) use recorded::{RecordedSoFar, unread_attributes};
-pub use removed::Exposure;
-pub(crate) use removed::fingerprints;
-pub use replacement::{PropertyChange, RequiredChange, check_identity};
-pub(crate) use replacement::{fixed_identity, is_deleted_first, replacement_policy};
-pub(crate) use resource_import::{adopt_existing, check_id_of_policy, no_identifier};
-pub(crate) use rights::denying;
-pub(crate) use rotation::{changed_generator, overwrites_secret, refresh_secrets};
+pub(crate) use permission_changes::denying;
+pub use removal::deletes::{Retained, deletes, destroy};
+pub(crate) use removal::deletes::{deletes_in, is_deleted, is_deleting, policy_of};
+pub(crate) use removal::parts::deleted_with_parent;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub(crate) use tags::changes_tags;
-pub use tags::{is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags};
-pub(crate) use validation::check_service_only;
-pub use validation::check_types;
+pub use values::exposure::Exposure;
+pub(crate) use values::exposure::fingerprints;
+pub(crate) use values::planned_values::{PlannedResources, has_to_be_read};
+pub use values::recorded::Recorded;
+pub(crate) use values::recorded::{RecordedSoFar, unread_attributes};
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
@@ -181,7 +158,7 @@ pub struct Step {
     /// Whether the update is tried although AWS may want a replacement. If it does, the deploy fails and keeps the resource.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refuses_replacement: bool,
-    /// In a rollback, the physical id of the resource that [returns](restoration) instead of a new one.
+    /// In a rollback, the physical id of the resource that [returns](rollback::resources) instead of a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<PhysicalId>,
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (requirement E24).
@@ -270,8 +247,8 @@ pub struct Plan {
     /// The exports that stay for their importers although the template no longer has them.
     pub retired: RetiredExports,
     /// The resources that the stack has retained, and that steps take back instead of creating them.
-    pub taken_back: retained::RetainedResources,
-    pub spared_leftovers: leftovers::SparedLeftovers,
+    pub taken_back: rollback::retained::RetainedResources,
+    pub spared_leftovers: removal::leftovers::SparedLeftovers,
     pub coordination: Coordination,
     pub warnings: Vec<String>,
 }
@@ -298,7 +275,7 @@ impl Plan {
             proxy: None,
             retired: RetiredExports::new(),
             taken_back: BTreeMap::new(),
-            spared_leftovers: leftovers::SparedLeftovers::default(),
+            spared_leftovers: removal::leftovers::SparedLeftovers::default(),
             coordination: Coordination::default(),
             warnings: Vec::new(),
         }

@@ -175,12 +175,12 @@ pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, s
 #[cfg(test)]
 mod tests {
     use super::super::build::build;
-    use super::super::deletes::{Retained, deletes_but};
     use super::super::tests::read_back;
     use super::super::{Plan, Recorded};
     use super::*;
     use crate::assets::table::AssetRedirections;
     use crate::name::LogicalId;
+    use crate::stack_plan::removal::deletes::{Retained, deletes_but};
     use crate::state::PendingDelete;
     use crate::template::{
         BoundParameters, DeletionPolicy, Lookups, NestedStack, NoImports, PseudoParameters, RootStack,

@@ -197,7 +197,7 @@ impl ResourceState {
         }
     }
 
-    /// Returns the name of the single-resource stack that has the resource, or its [address](crate::references::remains::Address).
+    /// Returns the name of the single-resource stack that has the resource, or its [address](crate::references::unadopted::Address).
     pub fn stack(&self) -> Option<&str> {
         self.own().stack.as_str()
     }

@@ -25,7 +25,7 @@ use cdkd_core::run::steps::prepare::{PreparedStack, held};
 use cdkd_core::run::steps::publish::{self, Evaluation, StackEvaluation};
 use cdkd_core::run::steps::resolve::{Planned, StackChanges, before};
 use cdkd_core::run::{intent, retired_exports};
-use cdkd_core::stack_plan::provenance::fingerprint;
+use cdkd_core::stack_plan::values::provenance::fingerprint;
 use cdkd_core::stack_plan::{self, Exposure, Operation, Phase, Plan, Step};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};

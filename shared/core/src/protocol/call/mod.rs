@@ -28,7 +28,7 @@ use crate::secrets::placeholders::SecretPlaceholders;
 use crate::secrets::used_attribute::UsedAttribute;
 use crate::services::Operation;
 use crate::stack_plan;
-use crate::stack_plan::update_route::falls_back;
+use crate::stack_plan::changes::update_route::falls_back;
 use crate::state::Change;
 use crate::timestamp::Timestamp;
 

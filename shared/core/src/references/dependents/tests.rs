@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::super::testing::{key, record, record_of};
 use super::*;
-use crate::stack_plan::provenance::fingerprint;
+use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::{Record, ResourceState};
 
 const OLD: &str = "https://sqs/old";

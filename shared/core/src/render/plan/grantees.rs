@@ -3,7 +3,7 @@
 use indexmap::{IndexMap, IndexSet};
 
 use super::right::{self, Sentence};
-use crate::stack_plan::rights::Right;
+use crate::stack_plan::permission_changes::Right;
 
 /// A role, a principal or a security group, with all that it gains or is no longer denied.
 pub(super) struct Grantee {

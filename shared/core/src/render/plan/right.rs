@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::preview::Preview;
-use crate::stack_plan::rights::{Right, RightChange, StatementChange};
+use crate::stack_plan::permission_changes::{Right, RightChange, StatementChange};
 use crate::value::Reason;
 
 const EVERYBODY: &str = "everybody";
@@ -328,7 +328,7 @@ mod tests {
     #[test]
     fn a_changed_statement_shows_what_is_added_and_removed() {
         let policy = |actions: Value| json!({ "PolicyDocument": { "Statement": [{ "Effect": "Allow", "Action": actions, "Resource": "arn:q" }] } });
-        let changes = crate::stack_plan::rights::changed_statements(
+        let changes = crate::stack_plan::permission_changes::changed_statements(
             &policy(json!(["a:A", "a:B"])),
             &policy(json!(["a:A", "a:C"])),
         );

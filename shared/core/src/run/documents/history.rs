@@ -18,10 +18,10 @@ use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::run::plan::StackReason;
 use crate::run::queue::waves::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
-use crate::stack_plan::leftovers::stuck;
 use crate::stack_plan::ownership::has_generated_id;
-use crate::stack_plan::restoration::{Earlier, ResourceIdentities, identity_of, published_resources};
-use crate::stack_plan::retained::Retained;
+use crate::stack_plan::removal::leftovers::stuck;
+use crate::stack_plan::rollback::resources::{Earlier, ResourceIdentities, identity_of, published_resources};
+use crate::stack_plan::rollback::retained::Retained;
 use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
 use crate::state::{Import, ResourceLocation, ResourceState};
 

@@ -10,8 +10,8 @@ use super::saved_plan::digest;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::run::steps::resolve::UnplannedStack;
-use crate::stack_plan::losses::loses_data;
-use crate::stack_plan::restoration::identity_of;
+use crate::stack_plan::removal::losses::loses_data;
+use crate::stack_plan::rollback::resources::identity_of;
 use crate::stack_plan::{Operation, Plan, Step};
 
 /// The steps of a stack without their values.

@@ -17,7 +17,8 @@ use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot
 use crate::run::steps::resolve::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
 use crate::services::has_existence_check;
-use crate::stack_plan::snapshots::{self, Capture, Freshness, has_hashed_id};
+use crate::stack_plan::changes::snapshots;
+use crate::stack_plan::changes::snapshots::{Capture, Freshness, has_hashed_id};
 use crate::stack_plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};
 use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;

@@ -3,7 +3,7 @@
 //! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. The properties of
 //! other resources then have values, and can be compared in the next round. [`changes`] makes the same moves in the real records.
 //!
-//! The function `resolve` decides, `save-state` writes the records, and `lifecycle::moves` protects the resources in between. `former`
+//! The function `resolve` decides, `save-state` writes the records, and `lifecycle::between_stacks::moves` protects the resources in between. `former`
 //! handles renamed stacks.
 
 pub mod changes;
@@ -39,8 +39,8 @@ use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::safeguard::Safeguard;
-use crate::stack_plan::restoration::ResourceIdentities;
-use crate::stack_plan::snapshots::has_sources;
+use crate::stack_plan::changes::snapshots::has_sources;
+use crate::stack_plan::rollback::resources::ResourceIdentities;
 use crate::stack_plan::{Operation, Plan, identity, is_wanted_in};
 use crate::state::tree::NESTED;
 use crate::state::{PendingDelete, Record, ResourceLocation, ResourceState};
@@ -105,7 +105,7 @@ impl Move {
 
     /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
     ///
-    /// A [snapshot](crate::stack_plan::snapshots) has to follow its source, which may change as it moves. The clean-up deletes the old
+    /// A [snapshot](crate::stack_plan::changes::snapshots) has to follow its source, which may change as it moves. The clean-up deletes the old
     /// one once the former stack has let go of it.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         if !self.crosses() || !self.enters(&plan.key) || has_sources(&self.type_name) {

@@ -9,7 +9,7 @@ use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
 use crate::resource_types::snapshot;
-use crate::stack_plan::snapshots::has_hashed_id;
+use crate::stack_plan::changes::snapshots::has_hashed_id;
 use crate::state::tree::NESTED;
 use crate::state::{ResourceLocation, ResourceState};
 

@@ -1,11 +1,11 @@
-//! A [rollback](crate::stack_plan::restoration) moves each resource back to the place that it had in the earlier deploy.
+//! A [rollback](crate::stack_plan::rollback::resources) moves each resource back to the place that it had in the earlier deploy.
 
 use super::{Move, Mover, MovingStack, describe};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::next_command::NextCommand;
 use crate::resource_types::holds_data;
-use crate::stack_plan::restoration::identity_of;
+use crate::stack_plan::rollback::resources::identity_of;
 use crate::state::{ResourceLocation, ResourceState};
 
 impl MovingStack {

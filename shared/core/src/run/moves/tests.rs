@@ -7,7 +7,7 @@ use crate::run::documents::config::StackConfig;
 use crate::run::documents::saved_plan::{Basis, SavedPlan, check_bases, digest_of_records, requested_id};
 use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
-use crate::stack_plan::snapshots::Capture;
+use crate::stack_plan::changes::snapshots::Capture;
 use crate::state::ProvisionedBy;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::template::Lookups;
@@ -381,7 +381,8 @@ fn a_plan_finds_misspelt_and_missing_properties() {
         "Newer": {"Type": "AWS::SQS::Queue", "Properties": {"Teleportation": true}},
         "Bare": {"Type": "AWS::SSM::Parameter", "Properties": {"Type": "String"}},
     });
-    let found = crate::stack_plan::diagnostics::check_properties(&plan(&stack("Api", &json!({}), &wanted)));
+    let found =
+        crate::stack_plan::checks::diagnostics::check_properties(&plan(&stack("Api", &json!({}), &wanted)));
     let errors: String = found.errors.iter().map(ToString::to_string).collect();
     assert!(
         found.errors.len() == 2

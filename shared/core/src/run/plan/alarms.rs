@@ -5,7 +5,8 @@ use crate::input::triggers::RollbackTriggers;
 use crate::next_command::NextCommand;
 use crate::resource_types::facts;
 use crate::schema;
-use crate::stack_plan::{Operation, Step, update_route};
+use crate::stack_plan::changes::update_route;
+use crate::stack_plan::{Operation, Step};
 
 /// Returns the properties that a step sets for the first time, and that no update can remove again.
 fn irremovable(step: &Step) -> Vec<String> {

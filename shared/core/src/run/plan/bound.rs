@@ -12,8 +12,8 @@ use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
 use crate::run::documents::saved_plan::outdated;
-use crate::stack_plan::losses::{breaks_protection, is_left_to_aws, loses_data};
-use crate::stack_plan::{Operation, Phase, Plan, Step, rights};
+use crate::stack_plan::removal::losses::{breaks_protection, is_left_to_aws, loses_data};
+use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::Record;
 use crate::template::LookupResults;
 
@@ -148,7 +148,8 @@ impl ReviewedPermissions {
 
 /// Returns the id of the resource and a digest for each permission that a plan widens.
 fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
-    let entries = rights::widened(plan, &rights::denying(record).collect(), &BTreeMap::new());
+    let entries =
+        permission_changes::widened(plan, &permission_changes::denying(record).collect(), &BTreeMap::new());
     entries
         .into_iter()
         .map(|right| (right.id.as_str().into(), Digest::of(serde_json::json!(right).to_string().as_bytes())))

@@ -7,13 +7,13 @@ use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::next_command::NextCommand;
 use crate::resource_types::companion;
-use crate::stack_plan::companions::works_on;
 use crate::stack_plan::identity::kind_of;
-use crate::stack_plan::leftovers::release_command;
-use crate::stack_plan::losses::{
+use crate::stack_plan::removal::companions::works_on;
+use crate::stack_plan::removal::leftovers::release_command;
+use crate::stack_plan::removal::losses::{
     abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store, undoes_move,
 };
-use crate::stack_plan::retained::way_back;
+use crate::stack_plan::rollback::retained::way_back;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
 use crate::state::ResourceState;
 

@@ -15,7 +15,8 @@ use crate::name::{ExportName, RecordKey};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::removed::RemovedResources;
 use crate::resource_types::facts;
-use crate::stack_plan::{Step, regional_exports};
+use crate::stack_plan::Step;
+use crate::stack_plan::values::regional_exports;
 use crate::state::Record;
 
 /// The resources of a dependent stack that have to get other values before a clean-up.

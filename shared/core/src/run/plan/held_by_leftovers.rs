@@ -7,7 +7,7 @@ use crate::references::holds;
 use crate::run::steps::publish::with_sources;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::stack_plan::fingerprints;
-use crate::stack_plan::leftovers::needs_consent;
+use crate::stack_plan::removal::leftovers::needs_consent;
 
 /// Tells the stacks which of their resources are held by leftovers that the run does not delete.
 pub fn mark_held_by_leftovers(stacks: &mut [UnplannedStack]) {

@@ -23,9 +23,10 @@ use crate::run::queue::order::id;
 use crate::run::selection::Records;
 use crate::run::steps::prepare::{PreparedStack, protection};
 use crate::run::steps::rules::{id_of_destroy, verdict};
-use crate::stack_plan::losses::loses_data;
+use crate::stack_plan::removal::losses::loses_data;
+use crate::stack_plan::values::regional_exports;
 use crate::stack_plan::view::approval;
-use crate::stack_plan::{Operation, Plan, Step, changes_permissions, regional_exports};
+use crate::stack_plan::{Operation, Plan, Step, changes_permissions};
 use crate::state::Record;
 
 const HINT_OF_DESTROY: &str =

@@ -9,7 +9,7 @@ use crate::provider::{self, Subject};
 use crate::resource_types::facts;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::stack_plan::is_wanted_in;
-use crate::stack_plan::leftovers::needs_consent;
+use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::state::ResourceState;
 
 /// The construct paths of a stack's resources, by their ids.

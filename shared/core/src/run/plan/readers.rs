@@ -23,7 +23,7 @@ use crate::references::scan;
 use crate::run::documents::plan_outline::PlanOutline;
 use crate::run::documents::saved_plan::Basis;
 use crate::schema::is_custom;
-use crate::stack_plan::companions::deleted_target;
+use crate::stack_plan::removal::companions::deleted_target;
 use crate::stack_plan::view::{self, ReaderEffect};
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Record, ResourceState};

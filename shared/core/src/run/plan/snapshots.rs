@@ -1,4 +1,4 @@
-//! Finds the [snapshots](crate::stack_plan::snapshots) that a run would leave with the name of a resource which it
+//! Finds the [snapshots](crate::stack_plan::changes::snapshots) that a run would leave with the name of a resource which it
 //! deletes (requirement P36).
 //!
 //! Such a snapshot is pinned, or it is in another stack than its source.
@@ -10,7 +10,7 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::references::removed::RemovedResources;
-use crate::stack_plan::snapshots::{Capture, has_sources};
+use crate::stack_plan::changes::snapshots::{Capture, has_sources};
 use crate::stack_plan::{Operation, Step};
 
 /// A resource in a stack of the run.

@@ -15,7 +15,7 @@ use crate::references::imports::Reads;
 use crate::resource_types::{companion, facts, holds_data, holds_data_of_app, is_of_iam};
 use crate::schema;
 use crate::stack_plan::identity::kind_of;
-use crate::stack_plan::restoration::published_resources;
+use crate::stack_plan::rollback::resources::published_resources;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Origin, Record, ResourceState};
 

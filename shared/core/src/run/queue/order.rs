@@ -15,7 +15,7 @@ use crate::references::holds;
 use crate::references::imports::Reads;
 use crate::run::RunOperation;
 use crate::safeguard::Safeguard;
-use crate::stack_plan::provenance::fingerprint;
+use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
 
 /// Returns the id of a stack within a run: `name/region`.

@@ -1,4 +1,4 @@
-//! Decides which resources the stacks of a rollback [go back to](crate::stack_plan::restoration).
+//! Decides which resources the stacks of a rollback [go back to](crate::stack_plan::rollback::resources).
 //!
 //! The first entry that is undone lists them. For an entry of an earlier version of cdkd, they follow from
 //! the changes that the undone runs have planned, as far as these leave no doubt.
@@ -12,11 +12,13 @@ use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, StackName};
 use crate::next_command::NextCommand;
-use crate::references::remains::Address;
+use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::{Log, RollbackPoint};
 use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
-use crate::stack_plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
+use crate::stack_plan::rollback::resources::{
+    ResourceIdentities, Restoration, identity_of, published_resources,
+};
 use crate::stack_plan::{Operation, replacement_policy};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceLocation, ResourceState};

@@ -13,7 +13,7 @@ use crate::address::StackPath;
 use crate::revision::history::{self, Before, RunKind};
 use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
-use crate::stack_plan::restoration::{Restoration, identity_of};
+use crate::stack_plan::rollback::resources::{Restoration, identity_of};
 use crate::state::{AppMembership, Deploy, ResourceState};
 use crate::timestamp::Timestamp;
 

@@ -14,7 +14,7 @@ use crate::references::edges::Extract;
 use crate::revision::Revision;
 use crate::run::followers::deleted_resource;
 use crate::stack_plan::Recorded;
-use crate::stack_plan::leftovers::is_called;
+use crate::stack_plan::removal::leftovers::is_called;
 use crate::state::{Record, ResourceLocation};
 
 /// What was read of the state bucket. What the selection has not asked for is empty.

@@ -9,7 +9,7 @@ use crate::name::RecordKey;
 use crate::revision::Revision;
 use crate::run::documents::deploy_summary::dependencies;
 use crate::run::plan::StackReason;
-use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::rollback::resources::Restoration;
 use crate::state::{AppMembership, Record};
 use crate::timestamp::Timestamp;
 use serde_json::{Map, Value};

@@ -8,7 +8,7 @@ use crate::assembly::SelectedStack;
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::run::plan::StackReason;
-use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::rollback::resources::Restoration;
 use crate::state::Record;
 
 /// What a rollback needs besides the earlier revisions of its stacks.

@@ -9,7 +9,7 @@ use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::run::stack::BoundStack;
-use crate::stack_plan::leftovers;
+use crate::stack_plan::removal::leftovers;
 use crate::stack_plan::{Operation, Plan};
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;

@@ -14,7 +14,7 @@ use crate::references::exports::Why;
 use crate::run::documents::config::RunConfig;
 use crate::stack_plan::live::owners::{leave_to_others, removes_accepted_items};
 use crate::stack_plan::live::resource::Resource;
-use crate::stack_plan::retained::RetainedInAws;
+use crate::stack_plan::rollback::retained::RetainedInAws;
 use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
 use crate::timestamp::Timestamp;

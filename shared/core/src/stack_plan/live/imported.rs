@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::compare::{changed_properties, compare};
 use crate::resource_types::facts;
 use crate::schema::{TypeSchema, does_harm_again};
-use crate::stack_plan::update_route::replacing_paths;
+use crate::stack_plan::changes::update_route::replacing_paths;
 use crate::value::MASK;
 
 /// Returns the properties for which AWS does not show the `wanted` values. Drift detection overlooks what AWS leaves out, because

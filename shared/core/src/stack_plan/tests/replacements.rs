@@ -216,7 +216,9 @@ fn p32_the_plan_says_what_may_be_replaced() {
     for step in &mut guarded.applies {
         step.refuses_replacement = step.may_replace;
     }
-    assert!(guarded.steps().all(|step| !step.removes() && !crate::stack_plan::losses::loses_data(step)));
+    assert!(
+        guarded.steps().all(|step| !step.removes() && !crate::stack_plan::removal::losses::loses_data(step))
+    );
     let views = [view::view(&guarded, &view::Around::default())];
     assert_eq!(view::approval::reason(&views, crate::input::options::Approval::Destructive), None);
     let document = json!(views).to_string();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{Case, resource_state};
 use crate::name::PhysicalId;
 use crate::stack_plan::identity::physical_resources;
-use crate::stack_plan::retained::{Retained, RetainedResources, retained_under};
+use crate::stack_plan::rollback::retained::{Retained, RetainedResources, retained_under};
 use crate::state::Origin;
 
 /// Returns what a new resource with the properties `wanted` takes back of one that was retained under another logical id.

@@ -1,7 +1,7 @@
 //! Plans of versions and API deployments whose sources change.
 
 use super::*;
-use crate::stack_plan::snapshots::{Capture, has_hashed_id, knows_sources, outdated};
+use crate::stack_plan::changes::snapshots::{Capture, has_hashed_id, knows_sources, outdated};
 use crate::state::ResourceLocation;
 
 const FUNCTION: &str = "AWS::Lambda::Function";

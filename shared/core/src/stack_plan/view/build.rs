@@ -16,8 +16,8 @@ use super::stack_view::{
 use crate::address::ResourceAddress;
 use crate::resource_types::{Grant, facts, holds_data};
 use crate::schema::ValueType;
-use crate::stack_plan::losses::{gives_up_store, loses_data};
-use crate::stack_plan::{Operation, Phase, Plan, Step, rights};
+use crate::stack_plan::removal::losses::{gives_up_store, loses_data};
+use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::ResourceState;
 use crate::state::field::Field;
 use crate::value::MASK;
@@ -117,7 +117,7 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
     let exports: Vec<ExportView> = exports.map(|exported| export(exported, around)).collect();
 
     // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
-    let rights = rights::widened(plan, &around.denying, &around.at_worst);
+    let rights = permission_changes::widened(plan, &around.denying, &around.at_worst);
     let changes = plan.steps().any(|step| step.operation != Operation::Check)
         || !rights.is_empty()
         || !around.settings.is_empty()
@@ -200,7 +200,7 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
     let (properties, statements) = match step.operation {
         Operation::Create => (differences(&nothing, &step.desired), Vec::new()),
         Operation::Update | Operation::Replace => {
-            (changed_properties(step, before), rights::changed_statements(before, &step.desired))
+            (changed_properties(step, before), permission_changes::changed_statements(before, &step.desired))
         }
         // The construct path of a security group rule does not say which port closes.
         Operation::Delete if matches!(facts(&step.type_name).grant, Some(Grant::Ingress | Grant::Egress)) => {

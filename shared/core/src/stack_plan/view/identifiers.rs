@@ -15,7 +15,7 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::secrets::chance::is_common;
 use crate::stack_plan::Operation;
-use crate::stack_plan::recorded::reference;
+use crate::stack_plan::values::recorded::reference;
 use crate::state::{Record, ResourceState};
 
 /// A shorter id, such as the number of a version, may be in a value by chance.

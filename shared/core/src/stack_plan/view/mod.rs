@@ -33,7 +33,7 @@ pub use stack_view::{
     ReaderEffect, ResourceView, StackView, UncertainInputs,
 };
 
-pub use super::rights::{Right, RightChange, StatementChange};
+pub use super::permission_changes::{Right, RightChange, StatementChange};
 
 /// How a warning begins that says why a deploy would be refused.
 pub const REFUSED: &str = "a deploy would be refused: ";

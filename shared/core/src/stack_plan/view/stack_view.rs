@@ -12,7 +12,7 @@ use super::differences::Difference;
 use super::hotfixes::Overwrite;
 use super::secrets::Plaintexts;
 use crate::stack_plan::Operation;
-use crate::stack_plan::rights::{Right, StatementChange};
+use crate::stack_plan::permission_changes::{Right, StatementChange};
 use crate::state::ResourceLocation;
 use crate::state::field::{Field, or_default, present};
 use crate::template::DeletionPolicy;

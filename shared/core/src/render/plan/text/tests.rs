@@ -127,7 +127,8 @@ fn a_new_resource_takes_one_line_and_verbose_has_its_properties() {
 fn a_wider_statement_stands_once_and_a_narrower_one_is_still_shown() {
     let shown = |before: &[&str], after: &[&str]| {
         let policy = |actions: &[&str]| json!({ "PolicyDocument": { "Statement": [{ "Effect": "Allow", "Action": actions, "Resource": "*" }] } });
-        let statements = crate::stack_plan::rights::changed_statements(&policy(before), &policy(after));
+        let statements =
+            crate::stack_plan::permission_changes::changed_statements(&policy(before), &policy(after));
         let right = json!({ "id": "P", "change": "allow", "who": ["R"], "what": { "Action": "a:New", "Resource": "*" } });
         let resource = json!({ "id": "P", "operation": "update", "statements": statements });
         text(&[plan(&json!({ "resources": [resource], "rights": [right] }))])
@@ -192,7 +193,7 @@ fn policies_are_compared_statement_by_statement() {
     let after = policy(&[statement("sqs:*"), statement("s3:*")]);
     let long = |end: &str| format!("{}{end}", "x-".repeat(50));
     let resource = serde_json::json!({"id": "Policy", "path": "Api/Role/Policy", "type": "AWS::IAM::Policy", "operation": "update",
-            "statements": crate::stack_plan::rights::changed_statements(&before, &after),
+            "statements": crate::stack_plan::permission_changes::changed_statements(&before, &after),
             "properties": [{"path": "PolicyDocument.Statement.0.Action"}, {"path": "Note", "before": long("old"), "after": long("new")}]});
     let mut out = Lines::new(Some(WIDTH));
     one(&mut out, &from_json(&resource), &plan(&json!({})), 0, false);

@@ -30,7 +30,7 @@ use crate::run::queue::order;
 use crate::run::{Run, document};
 use crate::schedule::reachable;
 use crate::stack_plan::Retained;
-use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::rollback::resources::Restoration;
 use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
 use crate::template::macros::MacroCheck;
@@ -157,7 +157,7 @@ pub struct StackConfig {
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
-    /// The physical or logical ids of the [leftovers](crate::stack_plan::leftovers) that the stack gives up.
+    /// The physical or logical ids of the [leftovers](crate::stack_plan::removal::leftovers) that the stack gives up.
     pub given_up: Vec<String>,
     /// The digest of the revision that the run [repeats](crate::run::redeploy), unless the stack comes from an app.
     pub repeated_revision: Option<Digest>,

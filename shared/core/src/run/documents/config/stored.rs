@@ -24,7 +24,7 @@ use crate::run::documents::saved_plan::{Basis, SavedPlan};
 use crate::run::plan::{ApprovedPlan, DataGuard, Guards, StackReason};
 use crate::run::queue::order::id;
 use crate::run::steps::rules::Rules;
-use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::rollback::resources::Restoration;
 use crate::state::AppMembership;
 
 #[derive(Serialize, Deserialize)]

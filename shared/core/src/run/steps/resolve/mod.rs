@@ -98,7 +98,7 @@ pub struct UnplannedStack {
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The ids of the resources to replace although they have not changed.
     pub recreate: Vec<ResourceAddress>,
-    /// The ids of the leftovers whose deletes the input allows, although they [need a consent](stack_plan::leftovers::needs_consent).
+    /// The ids of the leftovers whose deletes the input allows, although they [need a consent](stack_plan::removal::leftovers::needs_consent).
     pub allowed_leftovers: Vec<ResourceAddress>,
     /// The fingerprints of the resources that stay, because leftovers of other stacks hold them.
     pub held_by_leftovers: BTreeSet<String>,
@@ -181,7 +181,7 @@ impl UnplannedStack {
     }
 
     /// Returns what the stack goes back to, if the run is a rollback.
-    pub const fn restoration(&self) -> Option<&stack_plan::restoration::Restoration> {
+    pub const fn restoration(&self) -> Option<&stack_plan::rollback::resources::Restoration> {
         self.stack.inputs.config.restoration.as_ref()
     }
 

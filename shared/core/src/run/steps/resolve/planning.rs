@@ -74,7 +74,7 @@ impl UnplannedStack {
             stack_plan::check_adoption(tree, &self.record, imported, &plan, &adopted.resources)?;
         }
         stack_plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
-        stack_plan::companions::spare_kept_targets(&mut plan, &self.record);
+        stack_plan::removal::companions::spare_kept_targets(&mut plan, &self.record);
         plan.name_providers(&self.routing);
 
         self.warn_of_uncertainties(tree, &mut plan)?;

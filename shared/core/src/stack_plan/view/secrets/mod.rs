@@ -16,7 +16,7 @@ use self::earlier::{EarlierSecrets, contains_secret};
 pub(super) use self::pieces::has_secret;
 use super::differences::Difference;
 use super::stack_view::StackView;
-use crate::stack_plan::rights::RightChange;
+use crate::stack_plan::permission_changes::RightChange;
 use crate::stack_plan::{Operation, Phase, Plan, Step};
 use crate::state::ResourceState;
 

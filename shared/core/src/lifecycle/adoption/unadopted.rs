@@ -1,0 +1,144 @@
+//! Changes and deletes a [remaining](crate::references::unadopted) resource that its stack of CloudFormation no longer has.
+//!
+//! Somebody may have deleted that stack, which retains its resources. CloudFormation also gives up a resource that it fails to delete.
+
+use crate::lifecycle::engine::{Engine, finish, put};
+use crate::lifecycle::target::Target;
+
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::name::{PhysicalId, RecordKey};
+use crate::next_command::NextCommand;
+use crate::protocol::call::End;
+use crate::provider::single_resource_stack::is_needed;
+use crate::provider::{Subject, choose};
+use crate::references::unadopted::{Address, handler_properties};
+use crate::schema;
+use crate::services::{Operation, deletes};
+use crate::stack_plan::Step;
+use crate::state::ResourceState;
+use crate::template::cloudformation_only::WAIT_CONDITION;
+use crate::value::MASK;
+
+impl Engine<'_> {
+    /// Returns the state with which cdkd changes or deletes such a resource by itself, or `None` if its stack still has it.
+    ///
+    /// # Errors
+    /// Returns `ProvisioningFailed` if only CloudFormation could do that.
+    pub(crate) async fn outside_of_stack(
+        &self,
+        state: &ResourceState,
+        operation: Operation,
+    ) -> Result<Option<ResourceState>> {
+        let Some(address) = Address::from_state(state) else { return Ok(None) };
+        if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
+            return Ok(None);
+        }
+        if needs_cloudformation(state, operation) {
+            return Err(out_of_reach(self.key(), address, state));
+        }
+        // The resource has left the stack already, so this only deletes a stack that is empty now.
+        self.host.provider(choose(Subject::Existing(state))).retain(state).await;
+        let mut state = state.clone();
+        state.leave_stack();
+        Ok(Some(state))
+    }
+
+    /// Takes a custom resource out of its stack before an update that CloudFormation cannot make.
+    pub(crate) async fn take_out_for_update(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<End> {
+        let Some(address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
+        else {
+            return Ok(End::Done);
+        };
+
+        let why = if state.properties()["ServiceToken"] != target.desired["ServiceToken"] {
+            "its handler changes"
+        } else if handler_properties(&target.node(), address.stack, &self.record()).is_none() {
+            "its properties contain a secret"
+        } else if state.attributes().values().any(|value| value == MASK) {
+            "it has an attribute that CloudFormation cannot return"
+        } else {
+            return Ok(End::Done);
+        };
+
+        self.warn_of_leaving(target.address, why);
+        self.take_out_of_stack(state).await
+    }
+
+    /// Prepares the undo of a replacement by a handler. CloudFormation has only the new resource, and an update could give a third one.
+    pub(crate) async fn take_out_replacement(&self, step: &Step) -> Result<End> {
+        let id = &step.address;
+        let Some(before) = step.before.as_ref().filter(|before| schema::is_custom(before.type_name())) else {
+            return Ok(End::Done);
+        };
+        let is_replacement = |now: &ResourceState| {
+            now.stack().is_some()
+                && now.type_name() == before.type_name()
+                && now.id() != before.id()
+                && now.own().undone_by.is_absent()
+        };
+        let Some(mut now) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
+
+        finish!(self.take_out_of_stack(&now).await?);
+        self.warn_of_leaving(id, "its replacement is undone");
+        now.leave_stack();
+        self.change(vec![put(id, now)]).await
+    }
+
+    fn warn_of_leaving(&self, id: &ResourceAddress, why: &str) {
+        self.log.warn(
+            id,
+            format!("`{id}` is removed from its CloudFormation stack, because {why}; if you give the stack back to \
+                CloudFormation, the resource has to be created again"),
+        );
+    }
+
+    /// Takes a custom resource out of its stack, so that cdkd calls its handler.
+    pub(crate) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
+        let Some(address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
+        else {
+            return Ok(End::Done);
+        };
+        if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {
+            return Ok(End::Unfinished);
+        }
+
+        if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
+            let Address { stack, logical_id } = address;
+            let message =
+                format!("`{logical_id}` could not be removed from the CloudFormation stack `{stack}`");
+            return Err(Error::new(Code::ProvisioningFailed, message)
+                .hint("try again; the events of that stack may say why"));
+        }
+        Ok(End::Done)
+    }
+}
+
+fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
+    let type_name = state.type_name();
+    if schema::is_custom(type_name) {
+        return false;
+    }
+    if operation != Operation::Delete {
+        // Only CloudFormation can give a secret to a type for which cdkd calls the service.
+        return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
+    }
+    let has_own_delete = deletes::identifiers(type_name, state.id(), state.properties()).is_some();
+    is_needed(type_name, state.properties()) && !has_own_delete && type_name != WAIT_CONDITION
+}
+
+fn out_of_reach(key: &RecordKey, Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
+    let message = format!(
+        "the CloudFormation stack `{stack}` no longer has `{logical_id}`, and cdkd can manage `{}` only through that stack",
+        state.id()
+    );
+    let hint = format!(
+        "delete it yourself if it still exists, and let cdkd forget it with {}, or with `--retain {logical_id}` in a destroy",
+        NextCommand::release_resource(key, logical_id)
+    );
+    Error::new(Code::ProvisioningFailed, message).hint(hint)
+}

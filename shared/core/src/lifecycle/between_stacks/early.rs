@@ -1,0 +1,119 @@
+//! Creates resources of a new stack [before its turn](crate::run::early).
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::pin::pin;
+
+use futures::FutureExt as _;
+use futures::channel::oneshot;
+use futures::future::{self, Shared};
+
+use super::offers::Offers;
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::apply::Deploy;
+use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::phases::DeployOptions;
+use crate::lifecycle::steps::StepEnd;
+use crate::protocol::call::End;
+use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::stack_plan::{Plan, Step};
+use crate::template::StackTree;
+
+/// Ends the work of an invocation before its time is over.
+pub(crate) struct Interrupt {
+    /// Dropping it wakes all who wait.
+    sender: RefCell<Option<oneshot::Sender<()>>>,
+    receiver: Shared<oneshot::Receiver<()>>,
+}
+
+impl Interrupt {
+    pub fn new() -> Self {
+        let (sender, receiver) = oneshot::channel();
+        Self { sender: RefCell::new(Some(sender)), receiver: receiver.shared() }
+    }
+
+    pub(crate) fn has_come(&self) -> bool {
+        self.sender.borrow().is_none()
+    }
+
+    /// Waits for the end of a pause or for the interrupt, whichever comes first.
+    pub(crate) async fn cut_short(&self, pause: impl Future<Output = ()>) {
+        future::select(self.receiver.clone(), pin!(pause)).await;
+    }
+}
+
+impl Engine<'_> {
+    /// Lets no further step start, and leaves the calls that AWS has accepted to the next invocation.
+    pub fn interrupt(&self) {
+        self.interrupt.sender.take();
+    }
+
+    /// Creates the resources that are `ready`. One that fails is left to the turn of the stack, and the others go on.
+    pub async fn create_early(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        ready: &BTreeSet<ResourceAddress>,
+        options: &DeployOptions<'_>,
+    ) -> Result<End> {
+        let steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
+        self.log.plan(steps().map(|step| (step.id.clone(), step)));
+        let deploy = Deploy::new(self, tree, plan, options)?;
+        finish!(self.wait_for_imports(&plan.imports).await?);
+        let offers = Offers::begin(&deploy).await?;
+        let create = async |address: &ResourceAddress| {
+            let step = plan.step(address)?;
+            if !deploy.has_final_values(step).await {
+                return Ok(StepEnd::Postponed);
+            }
+            match deploy.apply(step).await {
+                Ok(end) => offers.after(step, end).await.map(|()| end),
+                Err(error) if is_raised(&error) => Err(error),
+                Err(error) => {
+                    self.note_early_failure(address, &error);
+                    Ok(StepEnd::Postponed)
+                }
+            }
+        };
+        // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
+        let schedule = steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
+        let end = self.run(OtherSteps::GoOn, schedule, create).await?;
+        Ok(if self.is_late() { end } else { End::Done })
+    }
+
+    pub(crate) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
+        let warning =
+            format!("an early create is tried again after the stacks before it: {}", error.message());
+        self.log.warn(address, warning);
+    }
+}
+
+impl Deploy<'_> {
+    /// Whether no producer can change what a resource is given. One could write any parameter, and any secret of another stack.
+    async fn has_final_values(&self, step: &Step) -> bool {
+        let Ok(properties) = self.evaluate(|known| self.tree.properties(&step.address, known)).await else {
+            return false;
+        };
+        let dependencies: Vec<_> = step.needs.iter().filter_map(|id| self.engine.resource(id)).collect();
+        let is_own = |token: &str| {
+            let id = token.trim_start_matches("{{resolve:secretsmanager:");
+            id.starts_with("arn:") && dependencies.iter().any(|state| id.starts_with(state.id().as_str()))
+        };
+        properties.unknown().is_none()
+            && properties.secrets().iter().all(|secret| is_own(&secret.token))
+            && !self.tree.lookups().reads_writable_parameters()
+    }
+
+    /// Whether a call is open that was made before the turn of the stack.
+    pub(crate) fn has_early_call(&self, address: &ResourceAddress) -> bool {
+        let Some(turn) = self.plan.coordination.turn_started_at else { return false };
+        let open = self.engine.open.borrow();
+        open.iter().any(|open| open.intent.address == address && open.intent.at < turn)
+    }
+
+    /// Whether a create has certainly failed.
+    pub(crate) fn can_try_again(&self, step: &Step, error: &Error) -> bool {
+        error.code() == Code::ProvisioningFailed && !self.engine.has_open_call(&step.id)
+    }
+}

@@ -1,0 +1,66 @@
+//! Lets an importer wait for a resource of another stack on which AWS still works, such as a new distribution (requirement P31).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::engine::Engine;
+use crate::name::RecordKey;
+use crate::protocol::call::End;
+use crate::protocol::stabilization::Stabilization;
+use crate::references::export_state::lock_of;
+use crate::references::imported::Imported;
+use crate::stack_plan::values::provenance::fingerprint;
+
+impl Engine<'_> {
+    /// Waits until AWS has finished the resources behind the imported values. A stack must not build on one whose create may still
+    /// fail, because the next deploy of the producer would delete it.
+    pub(crate) async fn wait_for_imports(&self, imported: &Imported) -> Result<End> {
+        for (export, found) in &imported.exports {
+            if found.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
+                let problem =
+                    format!("AWS could not finish provisioning the resource behind the export `{export}`");
+                return Err(self.unusable_import(&problem, &lock_of(&found.producer)));
+            }
+        }
+        for (producer, fingerprints) in unsure_resources(imported) {
+            let Some(record) = self.host.other_stack(&producer).await? else { continue };
+            for (logical_id, state) in record.resource_states() {
+                let Some(token) = state.stabilizing() else { continue };
+                if !fingerprints.contains(&fingerprint(state)) {
+                    continue;
+                }
+                let problem = match self.wait_for_stabilization(token).await? {
+                    Stabilization::Yes => continue,
+                    Stabilization::No => return Ok(End::Unfinished),
+                    Stabilization::Failed => "AWS could not finish provisioning",
+                    Stabilization::Unknown => "AWS does not report whether it has finished provisioning",
+                };
+                return Err(self.unusable_import(&format!("{problem} `{logical_id}`"), &producer));
+            }
+        }
+        Ok(End::Done)
+    }
+
+    fn unusable_import(&self, problem: &str, producer: &RecordKey) -> Error {
+        let importer = &self.key().stack;
+        Error::new(
+            Code::ProvisioningFailed,
+            format!("{problem} of {producer}, from which `{importer}` imports"),
+        )
+        .hint(format!(
+            "deploy `{}` and `{importer}` again, which replaces a resource that has failed",
+            producer.stack
+        ))
+    }
+}
+
+/// Returns the fingerprints of the imported resources that may not be finished, by their stacks.
+fn unsure_resources(imported: &Imported) -> BTreeMap<RecordKey, BTreeSet<&String>> {
+    let mut resources = BTreeMap::<_, BTreeSet<_>>::new();
+    for found in imported.exports.values().filter(|found| found.may_be_stabilizing) {
+        for fingerprint in found.provenance.iter().flat_map(|provenance| provenance.resources.keys()) {
+            resources.entry(lock_of(&found.producer)).or_default().insert(fingerprint);
+        }
+    }
+    resources
+}

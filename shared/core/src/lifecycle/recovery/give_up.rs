@@ -1,0 +1,182 @@
+//! Gives up calls after a cancellation, or for a rollback. Nobody waits for a handler, and Cloud Control is asked to cancel a create.
+//!
+//! That stops only Cloud Control, and not the service (AWS Cloud Control API User Guide, "Canceling resource operation requests"). So
+//! an update is left to run: its request is the one thing that tells for every type when the service is through.
+//!
+//! A call that is given up ends as one that has failed, so the record says what it may have changed. The answer of a handler is never read
+//! afterwards, because it may come at any time or expire. The next deploy sends the update again, or names the create.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use crate::lifecycle::engine::Engine;
+use crate::provider::{CANCELLED, Intent, Progress, ProviderKind, ProviderResult, Status};
+use crate::resource_types::facts;
+use crate::services::Operation;
+use crate::timestamp::Timestamp;
+
+/// How long a handler has in any case. Most answer by then, and the rollback would otherwise overtake their work.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Which calls an invocation gives up.
+#[derive(Default)]
+pub(crate) struct GivingUp {
+    /// Whether a plan is being applied, so that a cancellation interrupts it.
+    pub is_applying: Cell<bool>,
+    /// When that has happened.
+    pub interrupted_at: Cell<Option<Timestamp>>,
+    /// Whether the calls are those of an earlier run. Nothing is planned until they have outcomes.
+    pub is_recovering: Cell<bool>,
+    /// The calls that were made until this time are given up.
+    calls_until: Cell<Option<Timestamp>>,
+    /// The same for the calls of handlers alone.
+    handlers_until: Cell<Option<Timestamp>>,
+}
+
+impl GivingUp {
+    pub fn is_on(&self) -> bool {
+        self.calls_until.get().is_some()
+    }
+
+    pub fn concerns(&self, intent: &Intent, provider: ProviderKind) -> bool {
+        let until = Some(intent.at);
+        until <= self.calls_until.get()
+            || provider.responds_by_callback() && until <= self.handlers_until.get()
+    }
+}
+
+/// What becomes of a call that is given up while AWS works on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    /// Its provider is asked to cancel it.
+    Cancel,
+    /// It is followed to its end, and the other resources are restored meanwhile.
+    Await,
+    /// It counts as failed, and the [next call](super::ongoing) for its resource waits for it.
+    Leave,
+}
+
+impl GivingUp {
+    fn ending(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Ending {
+        if !provider.works_unattended() {
+            return Ending::Await;
+        }
+
+        match intent.operation {
+            // Nobody would find what a create has made before it has an identifier.
+            Operation::Create if progress.identifier.is_some() => Ending::Cancel,
+            Operation::Update if facts(&intent.type_name).takes_overlapping_updates => Ending::Cancel,
+            Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Leave,
+            _ => Ending::Await,
+        }
+    }
+}
+
+impl Engine<'_> {
+    /// Takes note that somebody has cancelled the run at this time. An apply is interrupted. A rollback goes on, and only stops to wait
+    /// for the handlers that were silent by then.
+    pub fn cancel(&self, requested_at: Timestamp) {
+        let giving_up = &self.giving_up;
+        giving_up.handlers_until.set(Some(requested_at - GRACE));
+
+        if giving_up.is_applying.get() && giving_up.interrupted_at.get().is_none() {
+            giving_up.interrupted_at.set(Some(self.host.now()));
+            self.interrupt();
+        }
+    }
+
+    /// Gives up the calls that were made until this time, as soon as somebody follows them.
+    pub fn give_up_calls(&self, until: Timestamp) {
+        self.giving_up.calls_until.set(Some(until));
+    }
+
+    /// Takes the status of a call that is given up, and returns the one that counts. `has_asked` remembers whether its provider has been
+    /// asked to cancel it.
+    pub(crate) async fn give_up_call(
+        &self,
+        intent: &Intent,
+        provider: ProviderKind,
+        status: ProviderResult<Progress>,
+        has_asked: &mut bool,
+    ) -> ProviderResult<Progress> {
+        let progress = status?;
+        if progress.status != Status::InProgress {
+            return Ok(progress);
+        }
+
+        if provider.responds_by_callback() {
+            let is_silent = self.host.now() >= intent.at + GRACE;
+            return Ok(if is_silent { self.stop_waiting_for_handler(intent, progress) } else { progress });
+        }
+
+        match self.giving_up.ending(intent, provider, &progress) {
+            Ending::Cancel if *has_asked => {}
+            Ending::Cancel => {
+                *has_asked = true;
+                self.host.provider(provider).cancel(&progress.request_token).await;
+            }
+            Ending::Await => self.log.begin_wait_for_service(&intent.address),
+            Ending::Leave => {
+                let message = "cdkd stopped waiting for the update".to_owned();
+                let status = Status::Failed { code: CANCELLED.to_owned(), message };
+                return Ok(Progress { status, ..progress });
+            }
+        }
+        Ok(progress)
+    }
+
+    fn stop_waiting_for_handler(&self, intent: &Intent, progress: Progress) -> Progress {
+        let address = &intent.address;
+        let mut warning = format!("the handler of `{address}` has not responded, and may still be running");
+
+        match intent.operation {
+            Operation::Create => {
+                warning.push_str("; anything that it creates stays in AWS, outside of any stack");
+            }
+            Operation::Update => warning.push_str("; the next deploy sends its properties again"),
+            Operation::Delete => {}
+        }
+        self.log.warn(address, warning);
+
+        let message = "cdkd stopped waiting for the handler".to_owned();
+        Progress {
+            status: Status::Failed { code: CANCELLED.to_owned(), message },
+            identifier: None,
+            ..progress
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::journal::tests::intent;
+
+    #[test]
+    fn only_an_update_that_the_next_one_supersedes_is_cancelled() {
+        let progress = Progress {
+            request_token: "token".to_owned(),
+            status: Status::InProgress,
+            identifier: Some("id".into()),
+            model: None,
+            retry_after: None,
+        };
+        let table = [
+            ("AWS::ECS::Service", Operation::Update, [Ending::Cancel, Ending::Cancel]),
+            ("AWS::RDS::DBInstance", Operation::Update, [Ending::Await, Ending::Leave]),
+            ("AWS::ElastiCache::ReplicationGroup", Operation::Update, [Ending::Await, Ending::Leave]),
+            ("AWS::RDS::DBInstance", Operation::Create, [Ending::Cancel, Ending::Cancel]),
+            ("AWS::ECS::Service", Operation::Delete, [Ending::Await, Ending::Await]),
+        ];
+
+        for (type_name, operation, [in_own_run, in_later_run]) in table {
+            let intent = Intent { type_name: type_name.into(), ..intent("1", operation) };
+            let giving_up = GivingUp::default();
+            assert_eq!(giving_up.ending(&intent, ProviderKind::CloudControl, &progress), in_own_run);
+
+            giving_up.is_recovering.set(true);
+            assert_eq!(giving_up.ending(&intent, ProviderKind::CloudControl, &progress), in_later_run);
+            assert_eq!(giving_up.ending(&intent, ProviderKind::TemporaryStack, &progress), Ending::Await);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Keeps a delete that fails again and again from blocking its stack. Only its first failure fails a deploy.
+
+use serde_json::Value;
+
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::engine::{Engine, RecordedResource, concerned};
+use crate::lifecycle::steps::StepEnd;
+use crate::next_command::NextCommand;
+use crate::provider::{Subject, choose};
+use crate::resource_types::is_stateless;
+use crate::schema::is_custom;
+use crate::stack_plan::identity::PhysicalResource;
+use crate::stack_plan::ownership::{Ownership, is_provably_same};
+use crate::stack_plan::removal::leftovers::{needs_consent, release_command, ways_on};
+use crate::stack_plan::{Operation, Plan, Step};
+use crate::template::DeletionPolicy;
+
+/// Returns the end of a delete that waits for a later deploy. What a custom resource was built on does not wait with it.
+fn postponed(left: &RecordedResource) -> StepEnd {
+    if left.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
+}
+
+impl Engine<'_> {
+    /// Carries out a step of the clean-up of a deploy.
+    pub(crate) async fn delete_or_postpone(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
+        if let Some(left) = self.remnant_refused_in_this_run(step, plan) {
+            let name = format!("the {} `{}` of `{}`", left.state.type_name(), left.state.id(), left.address);
+            self.log.warn(
+                &left.address,
+                format!("{name} could not be deleted; {}", self.hint_of_leftover(&left)),
+            );
+            return Ok(postponed(&left));
+        }
+
+        let error = match self.delete(step).await {
+            Err(error) => error,
+            end => return end,
+        };
+        let Some(left) = self.left_by(step, &error) else { return Err(error) };
+
+        if left.state.failed_delete().is_none_or(|nonce| nonce == self.settings.budget.nonce) {
+            self.note_failed_delete(&left).await?;
+            return Err(error.hint(self.hint_of_leftover(&left)));
+        }
+        let loses_handler =
+            left.state.is_custom_leftover() && !plan.keeps_handler_of(&left.state, &self.record());
+        if self.is_leaving() || loses_handler {
+            return self.abandon(&left, &error).await;
+        }
+        self.log.warn(&left.address, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
+        Ok(postponed(&left))
+    }
+
+    /// Returns what a failed create has left, if its delete was refused only after the plan was made, and must not be repeated.
+    fn remnant_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
+        let left = self.current(&RecordedResource::to_delete(step)?)?;
+        let planned = plan.delete_of(&left.address, &left.state).and_then(|planned| planned.before.as_ref());
+        let is_allowed = planned.is_some_and(needs_consent) || self.is_leaving();
+
+        let is_refused =
+            step.operation == Operation::Delete && left.remnant().is_some() && needs_consent(&left.state);
+        if is_refused && !is_allowed { Some(left) } else { None }
+    }
+
+    /// Carries out a step of a destroy. What a deploy could not delete either stays in AWS.
+    pub(crate) async fn delete_or_give_up(&self, step: &Step) -> Result<StepEnd> {
+        let error = match self.delete(step).await {
+            Err(error) => error,
+            end => return end,
+        };
+        let Some(left) = self.left_by(step, &error).filter(|left| left.state.failed_delete().is_some())
+        else {
+            return Err(error);
+        };
+
+        self.abandon(&left, &error).await
+    }
+
+    /// Like [`Self::ownership`], but asks for a proof before the delete of a stateful leftover is sent again. In the meantime, somebody
+    /// may have deleted the resource, and created another one under its name.
+    pub(crate) async fn ownership_for_delete(
+        &self,
+        recorded: &RecordedResource,
+        physical: &PhysicalResource,
+    ) -> Result<Ownership> {
+        let state = &recorded.state;
+        let ownership = self.ownership(recorded, physical).await?;
+
+        let is_stateful =
+            needs_consent(state) && !state.is_custom_leftover() && !physical.identity.is_attachment();
+        let is_of_earlier_run = state.failed_delete() != Some(&self.settings.budget.nonce);
+        if ownership != Ownership::Own || !is_stateful || !is_of_earlier_run {
+            return Ok(ownership);
+        }
+
+        let provider = choose(Subject::Existing(state));
+        let mut live = Value::Null;
+        if !provider.is_opaque() && provider.can_read_type(&physical.type_name) {
+            let Some(found) = self.read(state, &physical.type_name, &physical.identifier).await? else {
+                return Ok(Ownership::Gone);
+            };
+            live = found;
+        }
+
+        let stack_id = self.record().deploy().unwrap_or_default().stack_id;
+        if is_provably_same(state, &live, &stack_id) {
+            return Ok(Ownership::Own);
+        }
+        Ok(Ownership::Foreign(
+            "cdkd cannot confirm that it is still the resource whose delete failed, since only its name matches".to_owned(),
+        ))
+    }
+
+    /// Whether the deploy removes the whole stack, as a destroy does.
+    fn is_leaving(&self) -> bool {
+        self.record().deploy().is_some_and(|deploy| deploy.is_dissolving)
+    }
+
+    /// Takes a resource off the record whose delete has failed, and names it.
+    async fn abandon(&self, left: &RecordedResource, error: &Error) -> Result<StepEnd> {
+        let Some(_locked) = self.take(&concerned(&left.address, &left.state)).await? else {
+            return Ok(StepEnd::Unfinished);
+        };
+
+        for physical in self.physical_resources(&left.address, &left.state) {
+            self.warn_that_it_stays(
+                left,
+                &physical,
+                &format!("its delete keeps failing: {}", error.message()),
+            );
+        }
+        self.dispose(left, DeletionPolicy::Retain).await
+    }
+
+    /// Returns the resource of a step if AWS or a handler has refused to delete it.
+    pub(crate) fn left_by(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
+        let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.address);
+        self.current(&RecordedResource::to_delete(step)?).filter(|_| is_refused)
+    }
+
+    pub(crate) async fn note_failed_delete(&self, left: &RecordedResource) -> Result<()> {
+        if left.state.failed_delete().is_some() {
+            return Ok(());
+        }
+
+        let mut state = left.state.clone();
+        state.set_failed_delete(Some(&self.settings.budget.nonce));
+        self.change(left.becomes(state)).await.map(drop)
+    }
+
+    pub(crate) fn hint_of_leftover(&self, left: &RecordedResource) -> String {
+        if self.is_leaving() {
+            let destroy = NextCommand::destroy([self.key()]);
+            return format!(
+                "running this deploy again, or {destroy}, tries the delete once more, and then leaves the resource in AWS"
+            );
+        }
+
+        // A release needs a revision.
+        let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
+        let key = self.key();
+        let left_alone = if is_custom(left.state.type_name()) {
+            "later deploys do not try again, and stop tracking it once its handler is removed from the stack"
+        } else {
+            "later deploys do not try again"
+        };
+        let what_follows = match (is_stateless(left.state.type_name()), can_release) {
+            (true, true) => format!(
+                "later deploys try again, and only warn; to leave it in AWS, run {}",
+                release_command(key, &left.state)
+            ),
+            (true, false) => "later deploys try again, and only warn".to_owned(),
+            (false, true) => {
+                format!("{left_alone}; {}", ways_on(key, &left.address, &left.state))
+            }
+            (false, false) => left_alone.to_owned(),
+        };
+        format!("its delete stays pending: {what_follows}")
+    }
+}

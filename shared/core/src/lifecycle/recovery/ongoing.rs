@@ -1,0 +1,137 @@
+//! A service may still work on a change whose call has ended, or keep it for later. The next call would be refused then, or be
+//! accepted as no change. So it waits, and an undo fails rather than leave a new value pending.
+
+use std::time::Duration;
+
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::engine::{Engine, finish, put};
+use crate::lifecycle::target::Target;
+use crate::protocol::call::End;
+use crate::protocol::journal::Outcome;
+use crate::protocol::stabilization::Stabilization;
+use crate::provider::{CANCELLED, Intent, Progress, ProviderKind, Status};
+use crate::schema;
+use crate::services::Operation;
+use crate::services::rds_changes::{self, Database};
+use crate::state::ResourceState;
+
+/// The time between two looks at a database.
+const DATABASE_POLL: Duration = Duration::from_secs(2);
+
+/// For how long after its request a change may be pending although the status of the database does not show it yet.
+const UNTIL_MODIFYING: Duration = Duration::from_mins(5);
+
+impl Engine<'_> {
+    /// Puts on record that a request has ended as cancelled, whoever has done that. This comes before its outcome is stored.
+    pub(crate) async fn note_given_up_request(
+        &self,
+        intent: &Intent,
+        provider: ProviderKind,
+        progress: &Progress,
+    ) -> Result<()> {
+        let is_cancelled = matches!(&progress.status, Status::Failed { code, .. } if code == CANCELLED);
+        if !is_cancelled || !provider.works_unattended() || !intent.part.is_empty() {
+            return Ok(());
+        }
+
+        // During a replacement, the record has the old resource. What that create leaves is noted with its outcome.
+        let Some(mut state) = self.resource(&intent.address) else { return Ok(()) };
+        if intent.operation == Operation::Create && !state.is_unfinished() {
+            return Ok(());
+        }
+
+        state.note_given_up_request(intent.at, Some(&progress.request_token));
+        self.change(vec![put(&intent.address, state)]).await.map(drop)
+    }
+
+    /// Tells people if a call was refused because the service still works on a request that was given up.
+    pub(crate) fn note_conflict(&self, intent: &Intent, state: Option<&ResourceState>, outcome: &Outcome) {
+        let is_conflict = matches!(outcome, Outcome::Failed { code, .. } if code.contains("Conflict"));
+        if is_conflict && state.and_then(ResourceState::given_up_at).is_some() {
+            self.log.begin_wait_for_service(&intent.address);
+        }
+    }
+
+    /// Waits until Cloud Control has ended the request for a resource that was given up, if there is one.
+    pub(crate) async fn wait_for_given_up_request(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+    ) -> Result<End> {
+        let Some(request_token) = state.given_up_request() else { return Ok(End::Done) };
+
+        self.log.begin_wait_for_service(address);
+        if self.wait_for_stabilization(request_token).await? == Stabilization::No {
+            return Ok(End::Unfinished);
+        }
+        self.log.end_wait_for_service(address);
+        Ok(End::Done)
+    }
+
+    /// Waits until an update can take effect. Fails for an undo that a pending change would overturn, and warns of that otherwise.
+    pub(crate) async fn wait_for_earlier_changes(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<End> {
+        let address = target.address;
+        finish!(self.wait_for_given_up_request(address, state).await?);
+
+        let Some(request) = rds_changes::request(state.type_name(), &self.identifier(state)) else {
+            return Ok(End::Done);
+        };
+        let changed = schema::changed(target.type_name(), &target.before(state), &target.desired);
+        let follows_own_change = target.goes_back || state.given_up_at().is_some();
+
+        loop {
+            let response = self.host.provider(ProviderKind::Service).describe(&request).await?;
+            let database = Database::in_response(&response);
+            let pending = database.pending_against(&changed, &target.desired);
+
+            let is_about_to_change = !pending.is_empty()
+                && applies_immediately(state)
+                && state.given_up_at().is_some_and(|at| self.host.now() < at + UNTIL_MODIFYING);
+            if !(follows_own_change && database.is_changing() || is_about_to_change) {
+                self.log.end_wait_for_service(address);
+                return self.report_pending(target, &pending).map(|()| End::Done);
+            }
+
+            self.log.begin_wait_for_service(address);
+            self.interrupt.cut_short(self.pause(DATABASE_POLL, false)).await;
+            if self.is_late() {
+                return Ok(End::Unfinished);
+            }
+        }
+    }
+
+    fn report_pending(&self, target: &Target<'_>, pending: &[String]) -> Result<()> {
+        if pending.is_empty() {
+            return Ok(());
+        }
+
+        let address = target.address;
+        let message = format!(
+            "RDS will update `{address}` ({}) with the pending {}, and Cloud Control cannot cancel that",
+            target.type_name(),
+            pending.join(", ")
+        );
+        let advice = "cancel the pending change in RDS before the next maintenance window";
+
+        if target.restores.is_some() {
+            let error = Error::new(Code::ProvisioningFailed, message);
+            return Err(error
+                .hint(format!("{advice}, and deploy the template that you want"))
+                .detail("logicalId", address));
+        }
+        self.log.warn(address, format!("{message}; {advice}"));
+        Ok(())
+    }
+}
+
+/// Whether the last update of a database was not left to its maintenance window.
+fn applies_immediately(state: &ResourceState) -> bool {
+    const NAME: &str = "ApplyImmediately";
+    let attempted = state.attempted().find(|(name, _)| *name == NAME).map(|(_, value)| value);
+    !schema::loosely_equal(attempted.unwrap_or(&state.properties()[NAME]), &false.into())
+}

@@ -1,0 +1,267 @@
+//! Makes the record true again before a run is planned: it recovers open calls, and reads what failed deletes
+//! have left.
+
+use std::collections::BTreeSet;
+
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::lifecycle::engine::{Engine, RecordedResource, all_recorded, finish, put};
+use crate::lifecycle::host::Reach;
+use crate::lifecycle::phases::Worked;
+use crate::lifecycle::steps::StepEnd;
+use crate::protocol::call::End;
+use crate::protocol::journal::{Entry, Outcome};
+use crate::protocol::rollback::pending;
+use crate::protocol::stabilization::Stabilization;
+use crate::provider::{Intent, ProviderKind, Subject, choose};
+use crate::references::unadopted::Address;
+use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
+use crate::schema;
+use crate::services::{self, Operation};
+use crate::stack_plan::identity::{Described, ResourceIdentity};
+use crate::stack_plan::live::compare::compare;
+use crate::stack_plan::ownership::{Ownership, Remnant};
+use crate::stack_plan::rollback::retained::left_by_failed_deploys;
+use crate::stack_plan::values::provenance::fingerprint;
+use crate::state::tree::NESTED;
+use crate::state::{Change, Record, ResourceState};
+use crate::value::Node;
+
+/// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
+pub fn needs_recovery(record: &Record) -> bool {
+    !unconfirmed(record).is_empty() || !crate::lifecycle::exposed::to_correct(record).is_empty()
+}
+
+/// Returns the resources of which the record may not tell the truth, so that AWS has to be asked.
+fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
+    let mut addresses = left_by_failed_deploys(record);
+    addresses.extend(record.unanswered_updates().into_iter().map(|(address, _)| address));
+
+    for RecordedResource { address, state, is_pending, .. } in all_recorded(record) {
+        let is_half_created = state.is_unfinished() && state.type_name() != NESTED;
+        let was_in_progress = !is_pending && (state.stabilizing().is_some() || is_half_created);
+
+        if state.is_doubtful() || was_in_progress {
+            addresses.insert(address);
+        }
+    }
+    addresses
+}
+
+impl Engine<'_> {
+    /// Finds out the outcome of the calls that earlier runs have left open, and corrects the record where it may be wrong.
+    pub async fn recover(&self) -> Result<Worked> {
+        self.giving_up.is_recovering.set(true);
+        let calls: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
+        let planned = |intent: &Intent| PlannedStep {
+            type_name: intent.type_name.clone(),
+            operation: Work::Recover,
+            physical_id: None,
+        };
+        self.log.plan(calls.iter().map(|intent| (intent.address.clone(), planned(intent))));
+
+        Box::pin(self.correct_attributes()).await?;
+        for intent in &calls {
+            self.drop_if_taken(intent).await?;
+        }
+
+        let left = left_by_failed_deploys(&self.record());
+        let mut ids = unconfirmed(&self.record());
+        ids.extend(calls.iter().map(|intent| intent.address.clone()));
+        let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
+        // Each address is a step of its own, which waits for no other.
+        let end = self.run(OtherSteps::Stop, steps, async |id| {
+            let repeat = self.record().repeat_of_unanswered_update(id);
+            if let Some(repeat) = repeat {
+                finish!(self.change(vec![repeat]).await?);
+            }
+            finish!(self.recover_calls(id, false).await?);
+            let Some(_locked) = self.take(&self.identities_of(id)).await? else {
+                return Ok(StepEnd::Unfinished);
+            };
+
+            self.record_stabilization(id).await?;
+            self.confirm_all(id).await?;
+
+            let has_work = calls.iter().any(|intent| intent.address == id)
+                || self.resource(id).is_some_and(|state| state.is_unfinished());
+            if !has_work {
+                if left.contains(id) {
+                    self.forget_if_gone(id).await?;
+                }
+                return Ok(StepEnd::Unchanged);
+            }
+
+            // A resource whose create has failed half way is deleted, so that the plan creates it again.
+            Ok(self.discard_unfinished(id).await?.did(Work::Recover))
+        });
+
+        Ok(Worked::from_end(end.await?, 0))
+    }
+
+    /// Takes a resource off the record if AWS says that it does not exist. Otherwise the record stays as it is, and so does a saved plan.
+    async fn forget_if_gone(&self, address: &ResourceAddress) -> Result<()> {
+        let Some(state) = self.resource(address) else { return Ok(()) };
+        match self.read(&state, state.type_name(), &self.identifier(&state)).await {
+            Ok(None) => self.change(RecordedResource::live(address, &state).leaves()).await.map(drop),
+            Err(error) if is_raised(&error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives up a create that would overwrite what somebody else has made since the run of the create died.
+    async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
+        if intent.operation != Operation::Create
+            || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
+        {
+            return Ok(());
+        }
+        if services::children::needs_vacancy(&intent.type_name) {
+            return self.drop_if_place_is_taken(intent).await;
+        }
+        if !services::has_existence_check(&intent.type_name) {
+            return Ok(());
+        }
+
+        let wanted = Described::from_properties(
+            &intent.type_name,
+            Node::from_document(&intent.body)?.stored().unwrap_or_default(),
+        );
+        let Some(wanted) = wanted else { return Ok(()) };
+        let Some(identifier) = self.find_existing(&wanted.type_name, &wanted.properties).await? else {
+            return Ok(());
+        };
+
+        // One call writes an attachment, so this create has not made one with other properties.
+        let live = if wanted.identity.is_attachment() {
+            self.read(&ResourceState::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier)
+                .await?
+        } else {
+            None
+        };
+        let differs = match (live, schema::lookup(&wanted.type_name)) {
+            (Some(live), Some(schema)) => {
+                !compare(&schema, &wanted.properties, None, &live).deployed.is_empty()
+            }
+            _ => false,
+        };
+
+        if differs || self.other_owner(&wanted.identity, Reach::EveryRecord).await?.is_some() {
+            self.drop_create(intent).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives up a create in an API if another stack has put an equal resource in its place, which the create would take for its own.
+    async fn drop_if_place_is_taken(&self, intent: &Intent) -> Result<()> {
+        let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
+        let identifier = match self.find_existing(&intent.type_name, &properties).await {
+            Ok(Some(identifier)) => identifier,
+            Err(error) if is_raised(&error) => return Err(error),
+            // If the place cannot be read, the create cannot take anything over either.
+            Ok(None) | Err(_) => return Ok(()),
+        };
+
+        if let Some(identity) = ResourceIdentity::of(&intent.type_name, Some(&identifier), &properties)
+            && self.other_owner(&identity, Reach::EveryRecord).await?.is_some()
+        {
+            self.drop_create(intent).await?;
+        }
+        Ok(())
+    }
+
+    async fn drop_create(&self, intent: &Intent) -> Result<()> {
+        let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
+        self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
+        self.open.borrow_mut().retain(|open| open.intent.id != intent.id);
+        Ok(())
+    }
+
+    /// [Confirms](Self::confirm) the resource states of a logical id as far as AWS answers. Whoever needs one of the
+    /// others asks again.
+    pub(crate) async fn confirm_all(&self, address: &ResourceAddress) -> Result<()> {
+        // A protected resource that is gone stays on record until its successor has inherited the protection.
+        let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
+        for recorded in self.resources_of(address).into_iter().filter(can_leave) {
+            match self.confirm(&recorded).await {
+                Err(error) if is_raised(&error) => return Err(error),
+                Err(error) => self.host.log_failure(address, &error),
+                Ok(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks which parts of a [doubtful](crate::state::ResourceState::is_doubtful) resource still exist and
+    /// belong to the stack, and takes the others off the record. Returns the remaining state.
+    pub(crate) async fn confirm(&self, recorded: &RecordedResource) -> Result<Option<ResourceState>> {
+        let mut state = recorded.state.clone();
+        if !state.is_doubtful() {
+            return Ok(Some(state));
+        }
+
+        for physical in self.physical_resources(&recorded.address, &recorded.state) {
+            // A remaining resource may exist although its stack has given it up.
+            let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
+                && Address::from_state(&state).is_none();
+            // What cannot be read counts as existing, because a resource has to stay on record until it is
+            // deleted.
+            let exists =
+                !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
+
+            // The delete of a remnant without a proof looks for one, and names what it leaves.
+            let is_unproven = recorded.remnant() == Some(Remnant::Unproven);
+            if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
+                continue;
+            }
+
+            if !schema::is_expanded(state.type_name()) {
+                return self.change(recorded.leaves()).await.map(|_| None);
+            }
+            state.remove_part(&physical.identifier, &physical.type_name);
+            state.set_incomplete(true);
+        }
+
+        state.set_doubtful(false);
+        self.change(recorded.becomes(state.clone())).await?;
+        Ok(Some(state))
+    }
+
+    /// Puts on record what has become of a resource on which AWS still worked when its run ended (requirement
+    /// P31). If its create has failed, the resource counts as unfinished, so this run deletes it and creates
+    /// it again.
+    async fn record_stabilization(&self, address: &ResourceAddress) -> Result<()> {
+        let Some(mut state) = self.resource(address) else { return Ok(()) };
+        let Some(token) = state.stabilizing() else { return Ok(()) };
+
+        match self.stabilization(token).await? {
+            Stabilization::No | Stabilization::Unknown => return Ok(()),
+            Stabilization::Yes => {}
+            Stabilization::Failed => {
+                // The exports keep their values until a deploy succeeds, although the resource is about to be deleted.
+                self.host.record().borrow_mut().mark_failed_origins(&fingerprint(&state));
+                state.set_unfinished();
+            }
+        }
+
+        state.set_stabilizing(None);
+        self.change(vec![put(address, state)]).await.map(drop)
+    }
+
+    /// Takes a resource off the record whose create has failed after others could use it (requirement P30),
+    /// and deletes it. A later clean-up does that if others still use it, or if a rollback would have to wait for it.
+    pub(crate) async fn discard_unfinished(&self, address: &ResourceAddress) -> Result<End> {
+        let Some(mut state) = self.resource(address) else { return Ok(End::Done) };
+        if !state.is_unfinished() || state.type_name() == NESTED || self.has_open_call(address) {
+            return Ok(End::Done);
+        }
+
+        Remnant::Proven.note(&mut state);
+        let remove = Change::Remove { address: address.to_owned() };
+        self.change(vec![remove, Change::Later(pending(address, &state))]).await?;
+        if self.giving_up.is_on() {
+            return Ok(End::Done);
+        }
+        Ok(self.discard(&RecordedResource::pending(address, &state)).await?.unwrap_or(End::Done))
+    }
+}

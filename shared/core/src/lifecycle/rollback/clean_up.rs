@@ -1,0 +1,244 @@
+//! The second phase of a rollback gives all that the run has created to the ordinary clean-up.
+
+use super::{Rollback, UndoScope, earlier_delete, has_returned};
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::engine::{RecordedResource, finish};
+use crate::lifecycle::phases::Worked;
+use crate::lifecycle::special_types::stages::served_stage;
+use crate::lifecycle::steps::StepEnd;
+use crate::protocol::call::End;
+use crate::protocol::rollback::pending;
+use crate::provider::{Subject, choose};
+use crate::resource_types::holds_data;
+use crate::run::steps::apply::Work;
+use crate::schedule::reachable;
+use crate::stack_plan::removal::companions::deleted_target;
+use crate::stack_plan::{self, Operation, Step};
+use crate::state::tree::NESTED;
+use crate::state::{Record, Remnant, ResourceState};
+use crate::template::DeletionPolicy;
+
+impl Rollback<'_> {
+    /// Deletes or retains what the run has created. If a resource could not be restored, all that it may use stays.
+    pub(super) async fn delete_created(&self) -> Result<End> {
+        let mut deletes = self.deletes()?;
+        if self.scope == UndoScope::WithoutDeletes
+            && deletes.iter().any(|step| step.operation == Operation::Delete)
+        {
+            let message = "its new resources were kept, because a later stack that was not fully rolled back may use them";
+            let error =
+                Error::new(Code::StackHasActiveImportsError, message).hint("deploy the app that you want");
+            return Err(self.add_that_restore_succeeded(error));
+        }
+
+        // A resource that could not be restored still has its new properties, which may name new resources.
+        let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
+        let needs = |address: &ResourceAddress| {
+            self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
+        };
+        let users = unrestored.iter().filter(|address| self.engine.resource(address).is_some());
+        let in_use = reachable(users.flat_map(needs), needs);
+        let has_failed = |step: &Step| unrestored.contains(&step.id);
+        deletes.retain(|step| !in_use.contains(&step.address) && !has_failed(step));
+
+        match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
+            Ok(Worked::Done { .. }) => Ok(End::Done),
+            Ok(_) => Ok(End::Unfinished),
+            Err(error) => Err(self.add_that_restore_succeeded(error)),
+        }
+    }
+
+    /// Adds to an error of the clean-up that the earlier version is live all the same.
+    fn add_that_restore_succeeded(&self, error: Error) -> Error {
+        if !self.unrestored.borrow().is_empty() || self.plan.applies.iter().all(|step| step.before.is_none())
+        {
+            return error;
+        }
+        let message = format!("{}; the earlier resources are restored", error.message());
+        error.with_message(message)
+    }
+
+    /// Plans the steps for the new resources, for the replacements, and for what failed creates have left.
+    fn deletes(&self) -> Result<Vec<Step>> {
+        let mut created = Record::new(&self.plan.key);
+        for step in &self.plan.applies {
+            // The step also knows what a handler needs only through others. That of a nested stack waits for its contents.
+            let with_needs = |mut state: ResourceState| {
+                if state.type_name() != NESTED {
+                    state.set_dependencies(&step.needs);
+                }
+                state
+            };
+
+            if let Some(state) = self.engine.resource(&step.id).filter(|_| step.before.is_none()) {
+                created.put_resource(&step.id, with_needs(state));
+            }
+            for left in self.added_deletes(&step.id) {
+                if left.remnant().is_some() || left.state.own().undone_by.as_str() == Some(self.nonce()) {
+                    created.add_pending_delete(&pending(&step.id, &with_needs(left.state)));
+                }
+            }
+        }
+
+        let mut deletes = stack_plan::deletes(&self.plan.key, &created, |_| false)?;
+        for step in &mut deletes {
+            let is_deleted = match &step.before {
+                Some(state) if step.id != step.address => stack_plan::is_deleted(state),
+                _ => self.doomed(self.plan.step(&step.id)?).is_some(),
+            };
+            step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };
+        }
+        Ok(deletes)
+    }
+
+    /// Returns the resource of a step if the run has created it, and no policy retains it.
+    pub(super) fn doomed(&self, step: &Step) -> Option<RecordedResource> {
+        let state = self.engine.resource(&step.id)?;
+        let has_existed = step.operation == Operation::Adopt
+            || has_returned(self.plan, &step.id, &state)
+            || self.plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(&state));
+        let is_retained = state.deletion_policy() == Some(DeletionPolicy::Retain)
+            || self.is_in_retained_stack(&step.id)
+            || step.before.is_some() && state.update_replace_policy() == Some(DeletionPolicy::Retain);
+
+        (!has_existed && !is_retained).then(|| RecordedResource::live(&step.id, &state))
+    }
+
+    /// Carries out one step. A delete that fails for good is noted on record, so that the next deploy goes on without the resource.
+    async fn delete(&self, step: &Step) -> Result<StepEnd> {
+        let error = match self.try_delete(step).await {
+            Err(error) => error,
+            end => return end,
+        };
+        let Some(left) = self.engine.left_by(step, &error).filter(|_| step.operation == Operation::Delete)
+        else {
+            return Err(error);
+        };
+
+        self.engine.note_failed_delete(&left).await?;
+        Err(error.hint(self.engine.hint_of_leftover(&left)))
+    }
+
+    async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
+        let engine = self.engine;
+        let id = &step.address;
+        self.check_earlier_call(id)?;
+
+        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else {
+            return Ok(StepEnd::Unfinished);
+        };
+        let Some(mut own) = RecordedResource::to_delete(step).and_then(|planned| engine.current(&planned))
+        else {
+            return Ok(StepEnd::Unchanged);
+        };
+
+        // An earlier invocation of this run has given the delete up.
+        if own.state.failed_delete() == Some(self.nonce()) {
+            let message = format!("`{id}` ({}) left `{}` in AWS", step.type_name, own.state.id());
+            return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
+        }
+
+        // The resource is the current one of its logical id, which had none before the run.
+        if !own.is_pending {
+            return self.undo_create(id, &own.state).await;
+        }
+
+        // A failed create has left the resource. It is deleted only if something proves that this stack has made it.
+        if own.remnant().is_some() {
+            return Ok(engine.throw_away(&own).await?.into());
+        }
+
+        // What is left is a replacement whose place the old resource has got back. It is marked like the remnant of a failed create, so
+        // that a later create of its name may remove it if this delete fails. A resource that holds data gets no such mark, because
+        // it may have got data by now. A later deploy uses that one again.
+        if !holds_data(&step.type_name) {
+            own.state.change_own(|own| own.remnant.set(Some(Remnant::Proven)));
+            engine.change(own.becomes(own.state.clone())).await?;
+        }
+        engine.dispose(&own, stack_plan::policy_of(&own.state)).await
+    }
+
+    /// Takes a resource away from a logical id that had none before the run. It is deleted only if the run has created it, and no
+    /// policy retains it.
+    pub(super) async fn undo_create(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+    ) -> Result<StepEnd> {
+        let own = RecordedResource::live(address, state);
+
+        if self.plan.step(address)?.operation == Operation::Adopt {
+            // The run has not created it, but only the store of its attributes.
+            self.engine.delete_attribute_store(state).await?;
+            return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
+        }
+
+        // The run has not created the resource, but has revived one that waited for its delete. That waits again.
+        if let Some(earlier) = earlier_delete(self.plan, address, state) {
+            return self.undo_revival(address, earlier, own.leaves()).await;
+        }
+
+        // The same for one that an earlier deploy had retained. It leaves the record again, and stays in AWS.
+        if has_returned(self.plan, address, state) {
+            finish!(self.restore_retained(address).await?);
+            return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
+        }
+
+        if self.engine.has_resources_inside(address) {
+            // Some resources in the nested stack stay, and they are found through this resource state.
+            return Ok(StepEnd::Unchanged);
+        }
+
+        // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
+        let is_retained =
+            state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address);
+
+        // Some custom resources only delete another resource, such as a log group, when they are deleted themselves. Their handler
+        // is not called, because it does not tell whether that other resource has existed before the run.
+        if deleted_target(state).is_some() {
+            return self.engine.dispose(&own, DeletionPolicy::Retain).await;
+        }
+
+        // The create of an API deployment has pointed a stage at it. The stage goes back to a deployment that stays, and this one
+        // leaves the record, because no update could give it the stage again.
+        if is_retained && served_stage(state).is_some() {
+            finish!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
+            return self.engine.dispose(&own, DeletionPolicy::Retain).await;
+        }
+
+        if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
+            // The resource state stays too, so that the next deploy continues with it.
+            return Ok(self.engine.change(own.becomes(orphaned(address, state))).await?.did(Work::Retain));
+        }
+
+        self.engine.dispose(&own, DeletionPolicy::Delete).await
+    }
+
+    /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
+    fn is_in_retained_stack(&self, address: &ResourceAddress) -> bool {
+        for stack in address.ancestors() {
+            let is_new = self.plan.step(&stack).is_ok_and(|step| step.operation == Operation::Create);
+            let Some(state) = self.engine.resource(&stack) else { continue };
+
+            if is_new && !state.is_unfinished() && state.deletion_policy() == Some(DeletionPolicy::Retain) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Returns the state of a resource that is retained, and stays on record. AWS may delete the resource together with what it is built on, so the
+/// state is marked as doubtful, and the next run reads the resource before it plans.
+pub(in crate::lifecycle) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
+    // The parameters of a nested stack may name anything.
+    let is_built_on_others = state.depends_on().next().is_some() || address.ancestors().next().is_some();
+    let can_be_read = !choose(Subject::Existing(state)).is_opaque() && state.type_name() != NESTED;
+
+    let mut state = state.clone();
+    if is_built_on_others && can_be_read {
+        state.set_doubtful(true);
+    }
+    state
+}

@@ -1,0 +1,162 @@
+//! Lets an undo put back what AWS had, where the earlier template says nothing.
+//!
+//! A property that leaves a template is [reset](crate::schema::reset) to its default. But before a template set it, somebody may have
+//! given it another value, such as the key of a secret or the authorization of a route. And a security group without outbound rules in
+//! its template may or may not have its default rules. So cdkd reads such a property before it sets it for the first time.
+
+use serde_json::{Map, Value, json};
+
+use crate::error::Result;
+use crate::lifecycle::engine::{Engine, put};
+use crate::lifecycle::target::Target;
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath, Reset, TypeSchema};
+use crate::services::{EGRESS, is_default_rule};
+use crate::state::ResourceState;
+use crate::value::MASK;
+
+impl Engine<'_> {
+    /// Puts on record what AWS has for the properties that an update sets for the first time. Returns the state as it is on record then.
+    pub(crate) async fn note_found_values(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<ResourceState> {
+        let mut state = state.clone();
+        let names = properties_to_read(&target.schema, &state, &target.desired);
+        if target.restores.is_some() || names.is_empty() {
+            return Ok(state);
+        }
+
+        let live = self.live_model(&state, &self.identifier(&state)).await?.unwrap_or_default();
+        let mut found = state.found_values();
+        for name in names {
+            match value_to_restore(&target.schema, &state, &name, &live) {
+                Some(value) => found.insert(name, value),
+                None => found.shift_remove(&name),
+            };
+        }
+
+        if found != state.found_values() {
+            state.set_found_values(found);
+            self.change(vec![put(target.address, state.clone())]).await?;
+        }
+        Ok(state)
+    }
+}
+
+/// Returns the properties that an update sets for the first time, and whose earlier values an undo would otherwise have to guess.
+fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Value) -> Vec<String> {
+    let is_new = |name: &str| {
+        // After a failed update, AWS may show the value of that update.
+        let was_attempted = state.attempted().any(|(attempted, _)| attempted == name);
+        is_set(desired, name) && !is_set(state.properties(), name) && !was_attempted
+    };
+    let would_be_guessed = |name: &str| is_egress(schema, name) || default_of(schema, state, name).is_some();
+
+    let names = desired.as_object().into_iter().flat_map(Map::keys);
+    names.filter(|name| is_new(name) && would_be_guessed(name)).cloned().collect()
+}
+
+/// Returns the value to which a property would be reset, if AWS can be asked for the real one.
+fn default_of(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<Value> {
+    let Reset::To(default) = schema::reset(&schema.type_name, name, state.properties())? else { return None };
+
+    // What people type into a description may be a secret.
+    let is_free_text = default.as_str().is_some_and(|text| text.trim().is_empty());
+    if is_free_text || schema.is_write_only(&PropertyPath::new([name])) { None } else { Some(default) }
+}
+
+/// Returns what an undo has to send for a property, unless the plain removal of the property leads to the `live` model again.
+fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live: &Value) -> Option<Value> {
+    let value = live.get(name).filter(|value| !value.to_string().contains(MASK))?;
+
+    // The update leaves all other rules alone.
+    if is_egress(schema, name) {
+        let rules: Vec<Value> =
+            value.as_array()?.iter().filter(|rule| is_default_rule(rule)).cloned().collect();
+        return if rules.is_empty() { None } else { Some(rules.into()) };
+    }
+
+    let default = default_of(schema, state, name)?;
+    if schema::loosely_equal(value, &default) { None } else { Some(value.clone()) }
+}
+
+/// Lets a patch that returns to an earlier deploy set the values that were found, where it would remove or reset their properties.
+pub(crate) fn restore_found_values(target: &Target<'_>, state: &ResourceState, patch: &mut [Value]) {
+    if !target.goes_back {
+        return;
+    }
+
+    let found = state.found_values();
+    for operation in patch {
+        let Some(name) = schema::patched(operation).filter(|name| !is_set(&target.desired, name)) else {
+            continue;
+        };
+        if let Some(value) = found.get(&name) {
+            *operation = json!({ "op": "add", "path": operation["path"], "value": value });
+        }
+    }
+}
+
+/// Takes the values off the record that were found for properties which the resource does not have any more.
+pub(crate) fn forget_found_values(state: &mut ResourceState, desired: &Value) {
+    let mut found = state.found_values();
+    if !found.is_empty() {
+        found.retain(|name, _| is_set(desired, name));
+        state.set_found_values(found);
+    }
+}
+
+fn is_set(properties: &Value, name: &str) -> bool {
+    properties.get(name).is_some_and(|value| *value != json!([]))
+}
+
+fn is_egress(schema: &TypeSchema, name: &str) -> bool {
+    name == EGRESS && facts(&schema.type_name).has_traffic_rules()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns what is noted before a resource without properties gets some.
+    fn noted(type_name: &str, desired: &Value, live: &Value) -> Value {
+        let schema = schema::lookup(type_name).unwrap();
+        let state = ResourceState::new(type_name, "id");
+
+        let names = properties_to_read(&schema, &state, desired).into_iter();
+        let found =
+            names.filter_map(|name| Some((name.clone(), value_to_restore(&schema, &state, &name, live)?)));
+        Value::Object(found.collect())
+    }
+
+    #[test]
+    fn a_value_is_noted_if_a_reset_would_not_bring_it_back() {
+        let route = |live: &str| {
+            let desired = json!({ "AuthorizationType": "JWT", "RouteKey": "GET /" });
+            noted(
+                "AWS::ApiGatewayV2::Route",
+                &desired,
+                &json!({ "AuthorizationType": live, "RouteKey": "ANY /" }),
+            )
+        };
+        assert_eq!(route("AWS_IAM"), json!({ "AuthorizationType": "AWS_IAM" }));
+        assert_eq!(route("NONE"), json!({}));
+
+        let described = json!({ "Description": "the password is hunter2" });
+        assert_eq!(noted("AWS::IAM::Role", &json!({ "Description": "new" }), &described), json!({}));
+    }
+
+    #[test]
+    fn of_a_group_only_the_default_rules_are_noted() {
+        let everything = json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0", "FromPort": -1, "ToPort": -1 });
+        let https = json!({ "IpProtocol": "tcp", "CidrIp": "0.0.0.0/0", "FromPort": 443, "ToPort": 443 });
+        let group = |live: Value| {
+            noted("AWS::EC2::SecurityGroup", &json!({ EGRESS: [https] }), &json!({ EGRESS: live }))
+        };
+
+        assert_eq!(group(json!([everything, https])), json!({ EGRESS: [everything] }));
+        assert_eq!(group(json!([https])), json!({}));
+    }
+}

@@ -1,0 +1,279 @@
+//! Rolls a failed deploy back, in the two phases of CloudFormation: [`restore`] makes the earlier version live, and [`clean_up`]
+//! deletes what the run has created. It fails unless the stack is [as before](comparison).
+
+mod clean_up;
+mod comparison;
+pub(super) mod found_values;
+mod restore;
+mod reuse;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+pub(super) use self::clean_up::orphaned;
+use super::engine::{Engine, RecordedResource, all_recorded, finish};
+use super::steps::StepEnd;
+use crate::address::ResourceAddress;
+use crate::error::{Error, Result};
+use crate::protocol::call::End;
+use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::{self, Operation, Plan, Step};
+use crate::state::{Change, ResourceState};
+
+/// The seconds from which a create is not awaited before the earlier version is restored.
+const SLOW_CREATE: u64 = 30;
+
+/// How long the restores of a cancelled deploy wait for the calls of other resources.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How far a rollback goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndoScope {
+    Whole,
+    /// Only the first phase, because other stacks have yet to restore too.
+    Restore,
+    /// Nothing is deleted, because a later stack may still use it.
+    WithoutDeletes,
+}
+
+/// The rollback of a plan within one invocation.
+pub(super) struct Rollback<'r> {
+    engine: &'r Engine<'r>,
+    plan: &'r Plan,
+    /// What the run was to go back to, if it is a rollback itself.
+    restoration: Option<&'r Restoration>,
+    scope: UndoScope,
+    /// The calls of the rollback that an earlier invocation has begun, and that have failed since. They are not repeated.
+    failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
+    /// Why resources could not be restored, by their ids.
+    unrestored: RefCell<BTreeMap<ResourceAddress, Error>>,
+}
+
+/// Whether a step creates a resource that takes long, and whose end cannot matter to the earlier version.
+pub(super) fn is_slow_create(step: &Step) -> bool {
+    step.operation == Operation::Create && stack_plan::typical_seconds(&step.type_name) >= SLOW_CREATE
+}
+
+/// Moves an ordinary failure to `errors`, because a rollback does as much as it can.
+fn collect(end: Result<End>, errors: &mut Vec<Error>) -> Result<End> {
+    match end {
+        Err(error) if !is_raised(&error) => {
+            errors.push(error);
+            Ok(End::Done)
+        }
+        end => end,
+    }
+}
+
+impl<'r> Rollback<'r> {
+    pub fn new(
+        engine: &'r Engine<'r>,
+        plan: &'r Plan,
+        restoration: Option<&'r Restoration>,
+        scope: UndoScope,
+    ) -> Self {
+        Self {
+            engine,
+            plan,
+            restoration,
+            scope,
+            failed_calls: RefCell::default(),
+            unrestored: RefCell::default(),
+        }
+    }
+
+    /// Brings the stack back to the resource states that it had before this run. `is_resumed` says whether an
+    /// earlier invocation has begun with it.
+    pub async fn run(&self, is_resumed: bool) -> Result<End> {
+        let engine = self.engine;
+        engine.stop_waiting().await;
+        engine.retry_deletes_while_in_use(&self.plan.applies).await?;
+
+        let mut found = all_recorded(&engine.record());
+        let mut errors = Vec::new();
+        finish!(Box::pin(self.recover_before_restore(is_resumed)).await?);
+        found.extend(all_recorded(&engine.record()));
+        finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
+        if self.scope == UndoScope::Restore {
+            return Error::all(errors).map(|()| End::Done);
+        }
+
+        finish!(self.recover(is_resumed, is_slow_create).await?);
+        finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
+        if self.may_have_made_room(&found) {
+            errors.clear();
+            finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
+            finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
+        }
+        finish!(Box::pin(engine.write_shared_settings()).await?);
+
+        // What the rollback has retained may have gone with its parent.
+        if errors.is_empty() {
+            for step in &self.plan.applies {
+                engine.confirm_all(&step.id).await?;
+            }
+        }
+        errors.extend(self.differences(&errors));
+        Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
+    }
+
+    /// Recovers the open calls that decide what there is to restore. After a cancellation, some may go on for long. The resources
+    /// without such a call are restored in the meantime.
+    async fn recover_before_restore(&self, is_resumed: bool) -> Result<End> {
+        let engine = self.engine;
+        let is_meant = |step: &Step| !is_slow_create(step);
+        if !engine.giving_up.is_on() {
+            return self.recover(is_resumed, is_meant).await;
+        }
+
+        let end_of_budget = engine.waits_until.get();
+        let mut busy_before = None;
+        loop {
+            engine.waits_until.set(end_of_budget.min(engine.host.now() + PATIENCE));
+            let end = self.recover(is_resumed, is_meant).await;
+            engine.waits_until.set(end_of_budget);
+
+            let end = end?;
+            if end == End::Done || engine.is_late() {
+                return Ok(end);
+            }
+
+            let busy =
+                Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
+            if busy != busy_before {
+                // The restore after the last call tries again what fails here, and reports it.
+                finish!(collect(Box::pin(self.restore_idle()).await, &mut Vec::new())?);
+                busy_before = busy;
+            }
+        }
+    }
+
+    /// Whether a restore has found its name taken, and one of the resources that were `found` is gone by now.
+    fn may_have_made_room(&self, found: &[RecordedResource]) -> bool {
+        let has_collided = |(id, error): (&ResourceAddress, &Error)| {
+            let message = error.message().to_lowercase();
+            self.engine.resource(id).is_none()
+                || ["already", "conflict", "in use"].iter().any(|sign| message.contains(sign))
+        };
+        let is_gone = |earlier: &RecordedResource| {
+            self.engine
+                .resources_of(&earlier.address)
+                .iter()
+                .all(|now| !now.state.is_same_resource(&earlier.state))
+        };
+
+        self.unrestored.borrow().iter().any(has_collided) && found.iter().any(is_gone)
+    }
+
+    /// Recovers the open calls of some steps, because these decide what there is to undo.
+    async fn recover(&self, is_resumed: bool, is_meant: fn(&Step) -> bool) -> Result<End> {
+        let engine = self.engine;
+        let steps = self
+            .plan
+            .applies
+            .iter()
+            .filter(|step| is_meant(step))
+            .map(|step| (step.id.clone(), Vec::new(), 1));
+
+        let recovered = engine.run(OtherSteps::Stop, steps, async |id| {
+            let is_undoing = is_resumed && self.is_undoing(self.plan.step(id)?);
+            match engine.recover_calls(id, is_undoing).await {
+                Err(error) if is_undoing && !is_raised(&error) => {
+                    self.failed_calls.borrow_mut().insert(id.to_owned(), error);
+                }
+                end => {
+                    finish!(end?);
+                    finish!(self.confirm(id).await?);
+                }
+            }
+            Ok(StepEnd::Unchanged)
+        });
+        recovered.await
+    }
+
+    /// Fails if a call for a resource has failed that an earlier invocation has begun.
+    fn check_earlier_call(&self, address: &ResourceAddress) -> Result<()> {
+        self.failed_calls.borrow_mut().remove(address).map_or(Ok(()), Err)
+    }
+
+    /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
+    fn is_undoing(&self, step: &Step) -> bool {
+        let is_before = |change: &Change| matches!(change, Change::Put { state, .. } if step.before.as_ref().is_some_and(|before| before.properties() == state.properties()));
+        let open = self.engine.open.borrow();
+        let mut intents =
+            open.iter().map(|open| &open.intent).filter(|intent| intent.address == step.address);
+        intents.any(|intent| {
+            intent.operation == crate::services::Operation::Delete || intent.then.iter().any(is_before)
+        })
+    }
+
+    /// Returns the pending deletes that this run has added for a logical id.
+    fn added_deletes(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
+        let is_added = |recorded: &RecordedResource| {
+            recorded.is_pending
+                && earlier_delete(self.plan, address, &recorded.state).is_none()
+                && !self.plan.spared_leftovers.has(address, &recorded.state)
+        };
+        self.engine.resources_of(address).into_iter().filter(is_added).collect()
+    }
+
+    /// Finds out what failed deletes of this run have left.
+    async fn confirm(&self, address: &ResourceAddress) -> Result<End> {
+        let engine = self.engine;
+        let Some(_locked) = engine.take(&engine.identities_of(address)).await? else {
+            return Ok(End::Unfinished);
+        };
+        engine.confirm_all(address).await?;
+
+        // An earlier invocation may have retained a replacement, and died before it said so.
+        let before = self.plan.step(address)?.before.as_ref();
+        let is_retained = |left: &&RecordedResource| {
+            left.remnant().is_none()
+                && !stack_plan::is_deleted(&left.state)
+                && before.is_some_and(|old| !old.is_same_resource(&left.state))
+        };
+        for left in self.added_deletes(address).iter().filter(is_retained) {
+            for physical in engine.physical_resources(address, &left.state) {
+                engine.warn_that_it_stays(left, &physical, "its removal policy retains it");
+            }
+        }
+        Ok(End::Done)
+    }
+
+    /// Whether another resource state stands for a physical resource of this one.
+    fn is_shared(&self, own: &RecordedResource) -> bool {
+        let physical_resources = self.engine.physical_resources(&own.address, &own.state);
+        physical_resources.iter().any(|physical| !self.engine.other_users(&physical.identity, own).is_empty())
+    }
+
+    fn nonce(&self) -> &str {
+        &self.engine.settings.budget.nonce
+    }
+}
+
+fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {
+    stack_plan::changed_generator(now.type_name(), now.properties(), before.properties())
+}
+
+/// Returns the resource state with which a resource waited for its delete before the run.
+fn earlier_delete<'p>(
+    plan: &'p Plan,
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> Option<&'p ResourceState> {
+    // A rollback may take a resource that has waited under another id.
+    let steps =
+        plan.deletes.iter().filter(|step| step.address == address || has_returned(plan, address, state));
+    steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
+}
+
+/// Whether the run has taken a resource of an earlier deploy into use again, and so has not created it.
+fn has_returned(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> bool {
+    plan.step(address).is_ok_and(|step| step.restores.as_ref() == Some(state.id()))
+        || plan
+            .taken_back
+            .get(address)
+            .is_some_and(|left| left.has_same_id(state) && left.token() == state.token())
+}

@@ -1,0 +1,402 @@
+//! The first phase of a rollback gives the earlier resources their recorded values, in the order of their earlier dependencies.
+//! It deletes only what stands in their way.
+
+use super::clean_up::orphaned;
+use super::{Rollback, changed_generator, earlier_delete, has_returned};
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::lifecycle::create::Name;
+use crate::lifecycle::engine::{RecordedResource, concerned, finish, put};
+use crate::lifecycle::special_types::stages::served_stage;
+use crate::lifecycle::steps::StepEnd;
+use crate::lifecycle::target::Target;
+use crate::protocol::call::End;
+use crate::protocol::rollback::{self, Undo, pending};
+use crate::provider::{Subject, choose};
+use crate::run::steps::apply::{OtherSteps, Work};
+use crate::safeguard::Safeguard;
+use crate::schema;
+use crate::stack_plan::rollback::resources::Earlier;
+use crate::stack_plan::{self, Operation};
+use crate::state::tree::NESTED;
+use crate::state::{self, Change, Record, Remnant, ResourceState};
+use crate::template::DeletionPolicy;
+
+impl Rollback<'_> {
+    pub(super) async fn restore_all(&self) -> Result<End> {
+        self.restore_where(|_| true).await
+    }
+
+    /// Restores the resources that no open call may change.
+    pub(super) async fn restore_idle(&self) -> Result<End> {
+        self.restore_where(|address| self.engine.is_idle(address)).await
+    }
+
+    async fn restore_where(&self, is_meant: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
+        let engine = self.engine;
+        for step in self.plan.applies.iter().filter(|step| is_meant(&step.id)) {
+            finish!(Box::pin(engine.take_out_replacement(step)).await?);
+        }
+
+        self.unrestored.take();
+        engine.to_delete.replace(self.plan.applies.iter().filter_map(|step| self.doomed(step)).collect());
+
+        let before = self.earlier_states();
+        let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
+        let mut steps = rollback::undo(&before, &engine.record(), &ids);
+        steps.retain(|step| match step {
+            _ if !is_meant(step.logical_id()) => false,
+            Undo::Delete { address, state } => self.overrides_earlier(address, state),
+            _ => true,
+        });
+
+        let needs = rollback::needs(&steps, &before, &engine.record());
+        engine.log.plan(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
+        let schedule = needs.into_iter().map(|(id, needs)| (id, needs, 1));
+        let restored = engine.run(OtherSteps::GoOnRegardless, schedule, async |id| {
+            let Some(step) = steps.iter().find(|step| step.logical_id() == id) else {
+                return Ok(StepEnd::Unchanged);
+            };
+            self.carry_out(step, &before).await.inspect_err(|error| {
+                self.unrestored.borrow_mut().insert(id.to_owned(), error.clone());
+            })
+        });
+        restored.await
+    }
+
+    /// Returns the states to which the resources of the plan go back.
+    fn earlier_states(&self) -> Record {
+        let mut before = Record::new(&self.plan.key);
+
+        for step in &self.plan.applies {
+            let Some(mut state) = step.before.clone() else { continue };
+            // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
+            if let Some(now) = self
+                .engine
+                .resource(&step.id)
+                .filter(|now| (now.type_name(), now.generation()) == (state.type_name(), state.generation()))
+            {
+                keep_stack(&mut state, &now);
+
+                // An earlier invocation of the rollback may have created it again, or got another id from its handler.
+                let is_created_again =
+                    now.token() != state.token() && !schema::is_expanded(state.type_name());
+                if is_created_again || now.own().undone_by.as_str() == Some(self.nonce()) {
+                    state = now;
+                }
+            }
+            self.engine.expect(&step.id, &state);
+            before.put_resource(&step.id, state);
+        }
+        before
+    }
+
+    /// Whether a new resource has taken a stage or an attachment from an earlier one.
+    fn overrides_earlier(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        let is_imported = self.plan.step(address).is_ok_and(|step| step.operation == Operation::Adopt);
+        !is_imported
+            && (served_stage(state).is_some() || self.is_shared(&RecordedResource::live(address, state)))
+    }
+
+    async fn carry_out(&self, step: &Undo, before: &Record) -> Result<StepEnd> {
+        let engine = self.engine;
+        let id = step.logical_id();
+        // A failed call does not count if its resource is as it was before this run. It was only to undo the change of an earlier run.
+        if !matches!(step, Undo::Note { .. }) {
+            self.check_earlier_call(id)?;
+        }
+
+        let mut identities = engine.identities_of(id);
+        identities.extend(before.view(id).into_iter().flat_map(|state| concerned(id, state)));
+        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
+
+        let did = match step {
+            Undo::Delete { state, .. } if served_stage(state).is_some() => {
+                Box::pin(engine.hand_stage_over(id, state, None)).await?.into()
+            }
+            Undo::Delete { state, .. } if self.overrides_earlier(id, state) => {
+                self.undo_create(id, state).await?
+            }
+            Undo::Restore { before, .. } => self.restore(id, &self.with_present_responses(before)).await?,
+            Undo::Return { before, replacement, .. } => {
+                self.undo_replacement(id, before, replacement).await?
+            }
+            Undo::Note { before, .. } => self.restore_state(id, before).await?.into(),
+            Undo::Delete { .. } | Undo::Recreate { .. } => StepEnd::Unchanged,
+        };
+        finish!(did.end());
+
+        match before.view(id).filter(|state| !state.is_doubtful() && engine.resource(id).is_none()) {
+            Some(lost) => Box::pin(self.recreate(id, lost)).await,
+            None => Ok(did),
+        }
+    }
+
+    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback.
+    fn with_present_responses(&self, before: &ResourceState) -> ResourceState {
+        let mut state = before.clone();
+        for step in &self.plan.applies {
+            if let Some(source) = &step.before
+                && let Some(earlier) = source.response()
+                && let Some(now) =
+                    self.engine.resource(&step.id).filter(|now| now.properties() == source.properties())
+                && let Some(present) = now.response()
+            {
+                state.use_response(earlier, present);
+            }
+
+            // CloudFormation gives a remaining resource the present attributes of another one.
+            if before.stack().is_some()
+                && schema::is_custom(before.type_name())
+                && let Some(source) = &step.before
+                && let Some(now) = self.engine.resource(&step.id)
+            {
+                state.follow_hidden_attributes(source, &now);
+            }
+        }
+        state
+    }
+
+    /// Undoes the reuse of a pending delete: the resource gets its earlier properties, and waits for its
+    /// delete again.
+    pub(super) async fn undo_revival(
+        &self,
+        address: &ResourceAddress,
+        earlier: &ResourceState,
+        mut changes: Vec<Change>,
+    ) -> Result<StepEnd> {
+        finish!(self.restore(address, earlier).await?.end());
+        changes.extend(self.engine.resource(address).map(|state| Change::Later(pending(address, &state))));
+        Ok(self.engine.change(changes).await?.did(Work::Restore))
+    }
+
+    /// Gives a resource that the run has taken back the properties with which it was retained. A shorter retention would otherwise
+    /// go on deleting its data.
+    pub(super) async fn restore_retained(&self, address: &ResourceAddress) -> Result<End> {
+        let Some(now) = self.engine.resource(address) else { return Ok(End::Done) };
+        let retained = self.plan.taken_back.get(address).or_else(|| self.restoration?.retained.get(address));
+        let retained =
+            retained.filter(|state| state.has_same_id(&now) && Earlier::Retained(state).has_properties());
+
+        match retained {
+            Some(retained) if retained.properties() != now.properties() || now.may_deviate() => {
+                Ok(Box::pin(self.restore(address, retained)).await?.end())
+            }
+            _ => Ok(End::Done),
+        }
+    }
+
+    async fn undo_replacement(
+        &self,
+        address: &ResourceAddress,
+        before: &ResourceState,
+        replacement: &ResourceState,
+    ) -> Result<StepEnd> {
+        finish!(self.restore_retained(address).await?);
+        let replacement = &self.engine.resource(address).unwrap_or_else(|| replacement.clone());
+
+        let new = RecordedResource::live(address, replacement);
+        let waiting = self.engine.current(&RecordedResource::pending(address, before));
+        let replace_policy = replacement.update_replace_policy();
+        let is_gone = waiting.is_none()
+            && (before.is_doubtful()
+                || stack_plan::is_deleted_first(replace_policy, before, replacement.type_name()));
+        if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
+            // The create has changed the resource that was there (requirement P8).
+            return self.restore(address, before).await;
+        }
+        let mut changes = match &waiting {
+            // An update may have failed half way before the resource was replaced.
+            Some(old) => {
+                [old.leaves(), vec![put(address, Target::from_state(address, before)?.noted(&old.state))]]
+                    .concat()
+            }
+            // `recreate` creates the old resource again if it was deleted to make room.
+            None if is_gone => new.leaves(),
+            None => vec![put(address, before.clone())],
+        };
+        finish!(Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?);
+        let policies = [replace_policy, replacement.deletion_policy()];
+        let did = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
+            self.undo_revival(address, earlier, changes).await?
+        } else if has_returned(self.plan, address, replacement)
+            || policies.contains(&Some(DeletionPolicy::Retain))
+                && !self.is_shared(&new)
+                && Safeguard::RetainOnRollback.is_on()
+        {
+            // The next deploy takes it into use, or names it and forgets it.
+            let mut state = orphaned(address, replacement);
+            state.set_deletion_policy(Some(DeletionPolicy::Retain));
+            changes.push(Change::Later(pending(address, &state)));
+            for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_gone) {
+                self.engine.warn_that_it_stays(&new, physical, "its removal policy retains it");
+            }
+            self.engine.change(changes).await?.did(Work::Retain)
+        } else {
+            self.give_up_replacement(new, is_gone, changes).await?
+        };
+        finish!(did.end());
+        if self.engine.resource(address).is_some_and(|now| rollback::has_changed(before, &now)) {
+            finish!(self.restore(address, before).await?.end());
+        }
+        Ok(did)
+    }
+
+    /// Leaves a replacement to the clean-up, together with `changes`. An attachment is handed back at once.
+    async fn give_up_replacement(
+        &self,
+        new: RecordedResource,
+        is_in_the_way: bool,
+        mut changes: Vec<Change>,
+    ) -> Result<StepEnd> {
+        let is_shared = self.is_shared(&new);
+        let RecordedResource { address: logical_id, mut state, .. } = new;
+        if is_shared || is_in_the_way {
+            Remnant::Proven.note(&mut state);
+        }
+
+        let snapshot = state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
+        state.set_deletion_policy(snapshot.or(Some(DeletionPolicy::Delete)));
+        state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
+        changes.push(Change::Later(pending(&logical_id, &state)));
+        self.engine.change(changes).await?;
+
+        if is_shared {
+            let left = RecordedResource::pending(&logical_id, &state);
+            finish!(self.engine.dispose(&left, stack_plan::policy_of(&state)).await?.end());
+        }
+        Ok(StepEnd::Did(Work::Restore))
+    }
+
+    /// Updates a resource to what its state said before the run.
+    async fn restore(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
+        let Some(now) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
+        let before = &with_present_generator(before, &now);
+        // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
+        if before.type_name() != NESTED {
+            let Some(now) = self.engine.confirm(&RecordedResource::live(address, &now)).await? else {
+                return Ok(StepEnd::Unchanged);
+            };
+            finish!(self.engine.update(&Target::from_state(address, before)?, &now).await?);
+        }
+        self.restore_state(address, before).await?;
+
+        if let Some(now) = self.engine.resource(address).filter(|now| schema::is_custom(now.type_name())) {
+            self.warn_of_other_response(address, before, &now);
+        }
+        Ok(StepEnd::Did(Work::Restore))
+    }
+
+    /// Puts the resource state from before the run on record. What AWS decides, such as the attributes, keeps
+    /// its present value.
+    async fn restore_state(&self, address: &ResourceAddress, before: &ResourceState) -> Result<End> {
+        let mut state = before.clone();
+        if let Some(now) = self.engine.resource(address).filter(|now| now.type_name() != NESTED) {
+            if !now.may_deviate() {
+                state.clear_deviations();
+            }
+            let mut attributes = now.attributes();
+            if schema::is_custom(now.type_name()) {
+                // Many handlers return their data only for a create, and the earlier template still needs it.
+                for (name, value) in before.attributes() {
+                    attributes.entry(name).or_insert(value);
+                }
+            }
+            state.set_attributes(attributes);
+            if !now.attributes().is_empty() {
+                state.set_answered_as(&now);
+            }
+            state.change_own(|own| {
+                own.parts.clone_from(&now.own().parts);
+                own.residue.clone_from(&now.own().residue);
+                own.attribute_store.clone_from(&now.own().attribute_store);
+                own.stack.clone_from(&now.own().stack);
+                if now.failed_call().is_none() {
+                    own.attempted.clone_from(&now.own().attempted);
+                }
+            });
+            if choose(Subject::Existing(&now)).is_opaque() {
+                // The handler or CloudFormation may have returned another physical id during the rollback.
+                state.set_physical_id(now.id());
+            }
+            if schema::is_custom(now.type_name()) && before.id() != now.id() {
+                state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
+            }
+        }
+        self.engine.change(vec![put(address, state)]).await
+    }
+
+    /// Creates again what was deleted to make room for a replacement. Now the replacement has to make room.
+    async fn recreate(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
+        let engine = self.engine;
+        for left in self.added_deletes(address) {
+            if left.remnant().is_some() && left.state.failed_delete().is_none() {
+                finish!(engine.discard(&left).await?.unwrap_or(End::Done));
+            }
+        }
+
+        let target = Target::from_state(address, before)?;
+        let mut state = target.after(&ResourceState::new(before.type_name(), ""));
+        state.set_generation(before.generation());
+        state.set_origin(before.origin().cloned());
+
+        let warning = format!(
+            "`{address}` was deleted to make room for its replacement; only its properties can be restored"
+        );
+        engine.log.warn(address, warning);
+        let name = before.generated_name().map(Name::Former);
+        Ok(engine.create(&target, state, name, Vec::new()).await?.did(Work::Restore))
+    }
+
+    /// Names the users of a custom resource whose handler has answered the rollback with other values than they have.
+    fn warn_of_other_response(&self, address: &ResourceAddress, before: &ResourceState, now: &ResourceState) {
+        let attributes = now.attributes();
+        let changed =
+            before.attributes().into_iter().filter(|(name, value)| attributes.get(name) != Some(value));
+        let mut names: Vec<String> = changed.map(|(name, _)| name).collect();
+        names.extend((!before.has_same_id(now)).then(|| "the physical id".to_owned()));
+        if names.is_empty() {
+            return;
+        }
+
+        let record = self.engine.record();
+        let has_used_it = |(user, state): &(&ResourceAddress, &ResourceState)| {
+            let earlier = self.plan.step(user).map_or(Some(*state), |step| step.before.as_ref());
+            earlier.is_some_and(|state| state.depends_on().any(|need| need == address))
+        };
+        let mut users: Vec<String> =
+            record.resource_states().filter(has_used_it).map(|(user, _)| format!("`{user}`")).collect();
+        users.push("the outputs of the stack".to_owned());
+
+        let warning = format!(
+            "the handler of `{address}` returned different values for {} during the rollback; until the next deploy, \
+             the earlier values stay in {}",
+            names.join(", "),
+            users.join(", ")
+        );
+        self.engine.log.warn(address, warning);
+    }
+}
+
+/// Returns the state to which a rollback can take a secret. The earlier generator would make a third value, and so push the first
+/// one out of the versions that AWS keeps.
+fn with_present_generator(before: &ResourceState, now: &ResourceState) -> ResourceState {
+    let mut state = before.clone();
+    if let Some(name) = changed_generator(before, now) {
+        let mut properties = before.properties().as_object().cloned().unwrap_or_default();
+        properties.shift_remove(name);
+        properties.extend(now.properties().get(name).map(|present| (name.to_owned(), present.clone())));
+        state.set_properties(properties.into());
+    }
+    state
+}
+
+/// Notes the single-resource stack in a resource state that a rollback restores. CloudFormation may have
+/// imported the resource only in the failed run, and keeps it there. It may also have replaced it.
+fn keep_stack(state: &mut ResourceState, now: &ResourceState) {
+    if let Some(stack) = now.stack().filter(|_| !schema::is_custom(now.type_name())) {
+        state.set_stack(stack);
+        state.set_physical_id(now.id());
+        state.set_attributes(now.attributes());
+    }
+}

@@ -1,0 +1,277 @@
+//! Takes an earlier resource into use again instead of creating one. It may wait for its delete, be
+//! [retained](crate::stack_plan::rollback::retained), or be the one that a [rollback](crate::stack_plan::rollback::resources) names.
+
+use serde_json::Value;
+
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::apply::Deploy;
+use crate::lifecycle::create::superseded;
+use crate::lifecycle::engine::{Engine, RecordedResource, put};
+use crate::lifecycle::host::Reach;
+use crate::lifecycle::special_types::stages::served_stage;
+use crate::lifecycle::target::Target;
+use crate::name::RecordKey;
+use crate::protocol::call::{End, attributes};
+use crate::provider::{Subject, choose};
+use crate::resource_types::holds_data;
+use crate::safeguard::Safeguard;
+use crate::schema;
+use crate::services::lambda_version::{equal_version, number_of};
+use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
+use crate::stack_plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
+use crate::stack_plan::rollback::resources::{Earlier, no_longer_fits};
+use crate::stack_plan::rollback::retained::{attachments, is_on_record};
+use crate::stack_plan::{RequiredChange, Step, identity};
+use crate::state::{DeletionPolicy, ResourceState};
+
+/// An earlier resource that exists, and that is still the stack's own.
+pub(crate) struct Returning {
+    state: ResourceState,
+    /// Its pending delete, unless it has left the record.
+    pending: Option<RecordedResource>,
+}
+
+impl Deploy<'_> {
+    /// Returns the earlier resource that the plan has for a step, unless it is back already, is gone or does not fit.
+    pub(crate) async fn planned_return(&self, step: &Step, target: &Target<'_>) -> Result<Option<Returning>> {
+        let engine = self.engine;
+        let id = target.address;
+        let retained = self.plan.taken_back.get(id);
+        if step.restores.is_none() && retained.is_none() {
+            return Ok(None);
+        }
+
+        let record = engine.record().clone();
+        let earlier = match retained {
+            Some(left) if record.view(id).is_some_and(|state| state.has_same_id(left)) => None,
+            Some(left) if matches!(target.required_change(left), RequiredChange::Replace { .. }) => None,
+            Some(left) if !engine.are_attachments_untouched(target, left).await? => None,
+            Some(left) => Some(Earlier::Retained(left)),
+            None => self.restoration.and_then(|restoration| restoration.earlier(id, &record)),
+        };
+        let Some(earlier) = earlier else { return Ok(None) };
+
+        let physical_id = earlier.state().id();
+        let found = match earlier {
+            Earlier::Retained(left) => {
+                engine.find_retained(target, left).await?.map(|state| Returning { state, pending: None })
+            }
+            Earlier::Pending(place, state) => {
+                engine.check_departures(place, &|other| !other.has_same_id(state)).await?;
+                engine.find_pending(target, &RecordedResource::pending(place, state)).await?
+            }
+        };
+        let Some(returning) = found else {
+            engine.log.warn(
+                id,
+                format!("`{id}` cannot reuse its earlier resource `{physical_id}`, because that resource has been deleted"),
+            );
+            return Ok(None);
+        };
+        // If the earlier resource no longer fits the template, the step goes on without it. But a rollback
+        // must not put an empty resource in the place of one with data.
+        match target.required_change(&returning.state) {
+            RequiredChange::Replace { .. } if retained.is_some() || !holds_data(target.type_name()) => {
+                Ok(None)
+            }
+            RequiredChange::Replace { because } if earlier.is_dispensable() => {
+                let because = because.join(", ");
+                engine.log.warn(
+                    id,
+                    format!("`{id}` does not reuse its earlier resource `{physical_id}`, because its {because} is different now"),
+                );
+                Ok(None)
+            }
+            RequiredChange::Replace { because } => {
+                Err(no_longer_fits(&returning.state, &because).detail("logicalId", id))
+            }
+            _ => Ok(Some(returning)),
+        }
+    }
+
+    /// Returns the version because of which Lambda refuses to publish another one, if the stack has itself retained it. No plan can
+    /// know that, because only Lambda can tell whether a function equals its last version.
+    pub(crate) async fn retained_version(
+        &self,
+        target: &Target<'_>,
+        refusal: &Error,
+    ) -> Result<Option<Returning>> {
+        let Some(number) = equal_version(refusal.message()) else { return Ok(None) };
+        // Otherwise the undo of this run would delete a version that it has not created.
+        if target.deletion_policy != Some(DeletionPolicy::Retain) {
+            return Ok(None);
+        }
+
+        let is_that_version = |state: &ResourceState| {
+            state.type_name() == target.type_name()
+                && number_of(state.id()) == Some(number)
+                && target.required_change(state) == RequiredChange::Same
+        };
+        let retained = self.engine.host.retained_resources().await?;
+        let Some(version) = retained.into_iter().rfind(is_that_version) else { return Ok(None) };
+        if is_on_record(&self.engine.record(), &version) {
+            return Ok(None);
+        }
+
+        let mut state = target.noted(&version);
+        self.note_sources(target, &mut state);
+        Ok(Some(Returning { state, pending: None }))
+    }
+}
+
+impl Engine<'_> {
+    /// Gives a logical id an earlier resource with the desired properties, in the place of `current`. Every return passes this function.
+    pub(crate) async fn take_back(
+        &self,
+        target: &Target<'_>,
+        returning: Returning,
+        current: Option<&ResourceState>,
+    ) -> Result<End> {
+        let Returning { state, pending } = returning;
+
+        let mut changes = pending.map(|pending| pending.leaves()).unwrap_or_default();
+        changes.push(put(target.address, state.clone()));
+        changes.extend(current.map(|current| superseded(target, current)));
+        self.change(changes).await?;
+
+        self.update(target, &state).await
+    }
+
+    /// Returns a resource that a failed deploy has replaced, if it can be what the template asks for again. It still has its data,
+    /// and may have the only name that the template allows. No update can help a snapshot that `is_outdated`.
+    pub(crate) async fn revivable(
+        &self,
+        target: &Target<'_>,
+        is_outdated: &dyn Fn(&ResourceState) -> bool,
+    ) -> Result<Option<Returning>> {
+        if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
+            return Ok(None);
+        }
+        for earlier in self.resources_of(target.address) {
+            let state = &earlier.state;
+            let fits = earlier.is_pending
+                && earlier.remnant().is_none()
+                && state.type_name() == target.type_name()
+                && !state.is_unfinished()
+                && !is_outdated(state)
+                // Only a create takes the stage.
+                && served_stage(state).is_none()
+                && !choose(Subject::Existing(state)).is_opaque()
+                && !matches!(target.required_change(state), RequiredChange::Replace { .. })
+                && !target.schema.may_replace(state.properties(), &target.desired);
+            if fits && let Some(returning) = self.find_pending(target, &earlier).await? {
+                return Ok(Some(returning));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the attachments of a retained resource are wanted, and are still as the stack has left them. They have no tags, so
+    /// only their content tells that nobody else has written them since.
+    async fn are_attachments_untouched(&self, target: &Target<'_>, retained: &ResourceState) -> Result<bool> {
+        let wanted = attachments(target.type_name(), &target.desired);
+        let left = identity::described(retained.type_name(), retained.properties());
+
+        for part in self.physical_resources(target.address, retained) {
+            if !part.identity.is_attachment() {
+                continue;
+            }
+            if !wanted.contains(&part.identity)
+                || self.other_owner(&part.identity, Reach::Estate).await?.is_some()
+            {
+                return Ok(false);
+            }
+
+            let Some(content) = left.iter().find(|content| content.identity == part.identity) else {
+                return Ok(false);
+            };
+            self.host.recognize_secrets(retained).await;
+            let Some(live) = self.read(retained, &part.type_name, &part.identifier).await? else { continue };
+            let schema = schema::lookup(&part.type_name).unwrap_or_default();
+            if !compare(&schema, &content.properties, None, &live).deployed.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns a resource that waits for its delete, unless it is gone.
+    async fn find_pending(
+        &self,
+        target: &Target<'_>,
+        pending: &RecordedResource,
+    ) -> Result<Option<Returning>> {
+        let Some(state) = self.confirm(pending).await? else { return Ok(None) };
+        let live = self.read(&state, state.type_name(), &self.identifier(&state)).await?;
+        Ok(live.map(|_| Returning { state: target.noted(&state), pending: Some(pending.clone()) }))
+    }
+
+    /// Returns the state of a resource that has left the record, unless it is gone. It says which properties have changed since.
+    async fn find_retained(
+        &self,
+        target: &Target<'_>,
+        retained: &ResourceState,
+    ) -> Result<Option<ResourceState>> {
+        let earlier = Earlier::Retained(retained);
+        let mut state =
+            if earlier.has_properties() { target.noted(retained) } else { target.after(retained) };
+        if !earlier.can_be_read() {
+            // Its parts are written again, whatever has become of them. If another stack has one, the create refuses that.
+            for part in self.physical_resources(target.address, retained) {
+                state.set_stale(&part.identifier);
+            }
+            state.set_incomplete(true);
+            return Ok(self.other_stack_with(target, &state).await?.is_none().then_some(state));
+        }
+        let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(None) };
+        if let Some(why) = self.why_it_is_foreign(target, &state, &live).await? {
+            let id = target.address;
+            let message =
+                format!("`{id}` cannot reuse its earlier resource `{}`, because {why}", retained.id());
+            return Err(Error::new(Code::ProvisioningFailed, message)
+                .hint("if it is the right resource, take it over with `--adopt STACK:LOGICAL_ID=ID`")
+                .detail("logicalId", id));
+        }
+        state.set_attributes(attributes(&target.schema, &live));
+        let differences = compare(&target.schema, &deployed(&state), None, &live);
+        // The update that follows has to reset what has changed while no stack managed the resource.
+        state.add_changed_by_hand(changed_properties(&differences.deployed));
+        Ok(Some(state))
+    }
+
+    /// Says why a retained resource is no longer this stack's. Somebody may have taken it over, or deleted it
+    /// and reused its name.
+    async fn why_it_is_foreign(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        live: &Value,
+    ) -> Result<Option<String>> {
+        if let Some(owner) = self.other_stack_with(target, state).await? {
+            return Ok(Some(format!("{owner} manages it")));
+        }
+        let needs_mark = can_be_marked(&target.schema, state.properties())
+            && state.token().is_some()
+            && !has_generated_id(state);
+        Ok(match by_marks(&target.schema, state, None, live, &self.key().stack) {
+            Some(Ownership::Foreign(why)) => Some(why),
+            None if needs_mark => {
+                Some("the resource with that name lacks the tag that cdkd set when it created it".to_owned())
+            }
+            _ => None,
+        })
+    }
+
+    pub(crate) async fn other_stack_with(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<Option<RecordKey>> {
+        for physical in self.physical_resources(target.address, state) {
+            if let Some(owner) = self.other_owner(&physical.identity, Reach::Estate).await? {
+                return Ok(Some(owner));
+            }
+        }
+        Ok(None)
+    }
+}

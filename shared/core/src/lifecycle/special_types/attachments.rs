@@ -1,0 +1,406 @@
+//! Writes [attachments](crate::resource_types::TypeFacts::is_attachment), for which several resource states of a stack
+//! may stand at once.
+//!
+//! AWS has the properties of the resource state that wrote last, as with CloudFormation. That resource state has the
+//! highest [rank](ResourceState::rank). When it goes or is rolled back, the next one writes its properties again.
+
+use serde_json::{Value, json};
+
+use crate::error::Result;
+use crate::lifecycle::engine::{Engine, RecordedResource, finish, put};
+use crate::lifecycle::target::{Target, with_placeholders};
+use crate::name::PhysicalId;
+use crate::protocol::call::{End, Request, attributes_of_identifier};
+use crate::provider::{Fault, ProviderKind};
+use crate::resource_types::facts;
+use crate::safeguard::Safeguard;
+use crate::schema::{self, PropertyPath};
+use crate::services::Operation;
+use crate::stack_plan::identity::{self, Described, PhysicalResource, ResourceIdentity};
+use crate::state::{Change, ResourceState};
+use crate::template::DeletionPolicy;
+use crate::value::Node;
+
+/// Returns the properties that a resource state gives an attachment.
+fn content(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
+    let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
+    let own = identity::described(state.type_name(), state.properties())
+        .into_iter()
+        .zip(identity::described(state.type_name(), &body));
+    let own = own.map(|(stored, sent)| Described { identity: stored.identity, ..sent });
+    let found =
+        own.chain(identity::embedded(state, &body)).find(|physical| physical.identity == *identity)?;
+    Some(placeholders.node(&found.properties))
+}
+
+/// Returns the properties of the resource state with the highest rank. Of several, the last one counts.
+fn last_written<'r>(
+    states: impl IntoIterator<Item = &'r ResourceState>,
+    identity: &ResourceIdentity,
+) -> Option<Node> {
+    let contents = states.into_iter().filter_map(|state| Some((state.rank(), content(state, identity)?)));
+    contents.max_by_key(|(rank, _)| *rank).map(|(_, content)| content)
+}
+
+/// Whether the resource states that stand for an attachment prove that it has these properties.
+fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
+    let highest = sharers.iter().map(|sharer| sharer.state.rank()).max();
+    let agrees = |recorded: &RecordedResource| {
+        let state = &recorded.state;
+        let is_sure = recorded.remnant().is_none() && !state.is_stale(&physical.identifier);
+        is_sure
+            && (Some(state.rank()) != highest
+                || content(state, &physical.identity).is_some_and(|content| content == *wanted))
+    };
+    highest.is_some() && sharers.iter().all(agrees)
+}
+
+impl Engine<'_> {
+    /// Returns the attachment that a resource stands for, if other resource states share it or this one is
+    /// incomplete. Otherwise it is written like any other resource.
+    pub(crate) fn shared(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
+        if !facts(target.type_name()).is_attachment {
+            return None;
+        }
+        let own = RecordedResource::live(target.address, state);
+        let wanted = Described::from_properties(target.type_name(), target.desired.clone())?;
+        (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
+    }
+
+    /// Gives a resource state a higher rank than all others that share these attachments, so that its
+    /// properties count. A rollback keeps the rank that it had.
+    fn outrank<'t>(
+        &self,
+        target: &Target<'_>,
+        state: &mut ResourceState,
+        identities: impl IntoIterator<Item = &'t ResourceIdentity>,
+    ) {
+        let own = RecordedResource::live(target.address, state);
+        let others = identities.into_iter().flat_map(|identity| self.other_users(identity, &own));
+        if let Some(highest) = others.map(|other| other.state.rank()).max()
+            && target.restores.is_none()
+        {
+            state.set_rank(state.rank().max(highest + 1));
+        }
+    }
+
+    /// Creates or updates a resource that is a [shared](Self::shared) attachment.
+    pub(crate) async fn write_whole(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        wanted: &Described,
+        later: Vec<Change>,
+    ) -> Result<End> {
+        let mut after = target.after(state);
+        self.outrank(target, &mut after, [&wanted.identity]);
+        let then = |state: &ResourceState| [vec![put(target.address, state.clone())], later.clone()].concat();
+        let identifier = match &wanted.identifier {
+            Some(identifier) => Some(identifier.clone()),
+            None => self.find_existing(&wanted.type_name, &wanted.properties).await?,
+        };
+        if let Some(identifier) = identifier {
+            let mut after = after.clone();
+            if state.id().is_empty() {
+                after.set_physical_id(&identifier);
+                after.set_attributes(
+                    attributes_of_identifier(&target.schema, &identifier).unwrap_or_default(),
+                );
+            }
+            // A write that fails may have taken effect, so the state goes on record then too, marked as
+            // incomplete.
+            let mut unsure = after.clone();
+            unsure.set_incomplete(true);
+            let request = Request {
+                otherwise: then(&unsure),
+                ..target.request(Operation::Update, Value::Null, then(&after))
+            };
+            let physical = PhysicalResource {
+                identity: wanted.identity.clone(),
+                type_name: wanted.type_name.clone(),
+                identifier,
+            };
+            let own = RecordedResource::live(target.address, state);
+            if let Some(end) = self.write(&own, Some(&after), &physical, request).await? {
+                return Ok(end);
+            }
+        }
+        self.send_create(target.request(Operation::Create, target.body.clone(), then(&after)), &[], &after)
+            .await
+    }
+
+    /// Brings the parts of an expanded resource to their desired state. Deletes come last. With the first call, the
+    /// resource state gets the desired properties, and says from then on which parts do not have them yet.
+    pub(crate) async fn write_parts(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        mut later: Vec<Change>,
+    ) -> Result<End> {
+        let id = target.address;
+        let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
+        let mut wanted: Vec<(String, PhysicalResource)> = parts
+            .into_iter()
+            .filter_map(|part| {
+                let identity = ResourceIdentity::of(
+                    &part.type_name.into(),
+                    part.identifier.as_ref().map(PhysicalId::borrowed),
+                    &part.desired,
+                )?;
+                let type_name = part.type_name.to_owned();
+                let identifier = part.identifier?;
+                Some((
+                    part.key,
+                    PhysicalResource { identity, type_name: type_name.into(), identifier: identifier.into() },
+                ))
+            })
+            .collect();
+
+        // A rollback returns to the parts that existed, even if those were not all.
+        let all = wanted.len();
+        if let Some(existed) = target.restores.map(|before| identity::identities(id, before)) {
+            wanted.retain(|(_, part)| existed.contains(&part.identity));
+        }
+        let lacks_parts = wanted.len() < all;
+
+        let mut working = target.after(state);
+        working.set_incomplete(lacks_parts);
+        working.copy_parts(state);
+        self.outrank(target, &mut working, wanted.iter().map(|(_, part)| &part.identity));
+        if let Some(name) = target.desired["PolicyName"].as_str()
+            && state.properties()["PolicyName"] != name
+        {
+            working.set_physical_id(&name.into());
+        }
+
+        let there = self.physical_resources(id, state);
+        let is_current = |physical: &PhysicalResource| {
+            !state.is_stale(&physical.identifier)
+                && state.rank() == working.rank()
+                && content(state, &physical.identity) == content(&working, &physical.identity)
+        };
+        let (current, outdated): (Vec<_>, Vec<_>) = there.iter().partition(|physical| is_current(physical));
+
+        let mut work: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
+        for (key, part) in wanted
+            .iter()
+            .filter(|(_, part)| current.iter().all(|physical| physical.identity != part.identity))
+        {
+            work.push((
+                Some(key),
+                there.iter().find(|physical| physical.identity == part.identity).unwrap_or(part),
+            ));
+        }
+        let unwanted =
+            there.iter().filter(|physical| wanted.iter().all(|(_, part)| part.identity != physical.identity));
+        work.extend(unwanted.map(|physical| (None, physical)));
+        for part in outdated {
+            working.set_stale(&part.identifier);
+        }
+
+        if work.is_empty() {
+            return self.change([vec![put(id, working)], later].concat()).await;
+        }
+
+        let mut own = RecordedResource::live(id, state);
+        for (position, (key, part)) in work.iter().enumerate() {
+            let then = |state: &ResourceState| [vec![put(id, state.clone())], later.clone()].concat();
+            working.set_incomplete(lacks_parts || position + 1 < work.len());
+            if let Some(key) = key {
+                working.set_part(key, &part.type_name, &part.identifier);
+                let mut unsure = working.clone();
+                unsure.set_stale(&part.identifier);
+                unsure.set_incomplete(true);
+                let request = Request {
+                    part: (*key).to_owned(),
+                    otherwise: then(&unsure),
+                    ..target.request(Operation::Update, Value::Null, then(&working))
+                };
+                finish!(self.write_part(target, &own, &working, part, request).await?);
+            } else {
+                working.remove_part(&part.identifier, &part.type_name);
+                finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
+            }
+
+            // These changes have gone on record with the first call, and must not be made again.
+            later.clear();
+            own.state = working.clone();
+        }
+        Ok(End::Done)
+    }
+
+    /// Updates a part, or creates it if it does not exist.
+    async fn write_part(
+        &self,
+        target: &Target<'_>,
+        own: &RecordedResource,
+        after: &ResourceState,
+        part: &PhysicalResource,
+        request: Request,
+    ) -> Result<End> {
+        if let Some(end) = self.write(own, Some(after), part, request.clone()).await? {
+            return Ok(end);
+        }
+        let (body, placeholders) =
+            content(after, &part.identity).as_ref().map(with_placeholders).transpose()?.unwrap_or_default();
+        let operation = Operation::Create;
+        let type_name = part.type_name.clone();
+        let request = Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request };
+        self.send_create(request, &target.new_ids, after).await
+    }
+
+    /// Leaves a physical resource to the other resource states that stand for it.
+    pub(crate) async fn hand_over(
+        &self,
+        own: &RecordedResource,
+        physical: &PhysicalResource,
+        request: Request,
+    ) -> Result<End> {
+        let then = request.then.clone();
+        if physical.identity.is_attachment()
+            && Safeguard::HandOver.is_on()
+            && !self.has_gone_with_parent(own, physical).await?
+            && let Some(end) = self.write(own, None, physical, request).await?
+        {
+            return Ok(end);
+        }
+        self.change(then).await
+    }
+
+    /// Whether AWS has deleted a shared attachment together with its parent, as in a destroy that retains the attachment.
+    async fn has_gone_with_parent(
+        &self,
+        own: &RecordedResource,
+        physical: &PhysicalResource,
+    ) -> Result<bool> {
+        let others = self.other_users(&physical.identity, own);
+        if !own.state.is_doubtful() || !others.iter().all(|other| other.state.is_doubtful()) {
+            return Ok(false);
+        }
+        Ok(self.read(&own.state, &physical.type_name, &physical.identifier).await?.is_none())
+    }
+
+    /// Gives an attachment the properties that count once the resource state of `own` has become `after`, or is gone.
+    /// `request` has the changes of the record. Returns `None` if there is no such attachment to write to.
+    async fn write(
+        &self,
+        own: &RecordedResource,
+        after: Option<&ResourceState>,
+        physical: &PhysicalResource,
+        request: Request,
+    ) -> Result<Option<End>> {
+        let PhysicalResource { identity, type_name, identifier } = physical;
+        let mut sharers = self.other_users(identity, own);
+        let Some(wanted) = last_written(sharers.iter().map(|sharer| &sharer.state).chain(after), identity)
+        else {
+            return Ok(None);
+        };
+
+        sharers.extend(
+            self.current(own).filter(|recorded| {
+                identity::identities(&recorded.address, &recorded.state).contains(identity)
+            }),
+        );
+        if sharers.is_empty() {
+            return Ok(None);
+        }
+
+        if is_written(&sharers, physical, &wanted) {
+            return self.change(request.then).await.map(Some);
+        }
+
+        let (properties, placeholders) = with_placeholders(&wanted)?;
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let is_setting = |name: &str| {
+            let path = PropertyPath::new([name]);
+            !schema.is_create_only(&path) && !schema.is_read_only(&path)
+        };
+        let settings = properties.as_object().into_iter().flatten().filter(|(name, _)| is_setting(name));
+        let mut patch: Vec<Value> = settings
+            .map(|(name, value)| json!({ "op": "add", "path": format!("/{name}"), "value": value }))
+            .collect();
+
+        let is_unset = |name: &str| is_setting(name) && properties.get(name).is_none();
+        if schema.attribute_names().into_iter().any(is_unset) {
+            // Another resource state may have set what this one leaves out.
+            let Some(live) = self.read(&own.state, type_name, identifier).await? else { return Ok(None) };
+            let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
+            patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
+        }
+
+        if patch.is_empty() {
+            return self.change(request.then).await.map(Some);
+        }
+
+        let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone().into() };
+        let type_name = type_name.clone();
+        let identifier = Some(identifier.clone());
+        let operation = Operation::Update;
+        let body = Value::from(patch);
+        let request =
+            Request { operation, type_name, part: part.into(), identifier, body, placeholders, ..request };
+
+        match self.call(request, None).await {
+            Err(error) if Fault::from_error(&error) == Fault::NotFound => Ok(None),
+            end => end.map(Some),
+        }
+    }
+
+    /// Prepares the update of a resource that has attachments in a list, such as a role. A new item must not overwrite what the
+    /// stack does not own, and an item for which other resource states stand gets the properties that count, even if
+    /// this resource state drops it.
+    pub(crate) async fn share_embedded(
+        &self,
+        sent: &mut Target<'_>,
+        state: &mut ResourceState,
+        after: &mut ResourceState,
+    ) -> Result<()> {
+        let Some(embedded) = &facts(sent.type_name()).embedded else { return Ok(()) };
+        let own = RecordedResource::live(sent.address, state);
+
+        let mut identities = identity::identities(sent.address, state);
+        let wanted = identity::embedded(state, &sent.desired);
+        for item in &wanted {
+            if identities.insert(item.identity.clone()) && self.other_users(&item.identity, &own).is_empty() {
+                // Only the error matters here. It keeps the update from overwriting an item of somebody else.
+                self.is_vacant(sent.address, item, ProviderKind::Service, state).await?;
+            }
+        }
+
+        identities
+            .retain(|identity| identity.is_attachment() && !self.other_users(identity, &own).is_empty());
+        if identities.is_empty() {
+            return Ok(());
+        }
+
+        self.outrank(sent, after, &identities);
+        let all: Vec<&ResourceIdentity> = identities
+            .iter()
+            .chain(
+                wanted
+                    .iter()
+                    .map(|physical| &physical.identity)
+                    .filter(|identity| !identities.contains(identity)),
+            )
+            .collect();
+        let item = |identity: &ResourceIdentity| {
+            let others = self.other_users(identity, &own);
+            let Node::Map(mut item) =
+                last_written(others.iter().map(|other| &other.state).chain([&*after]), identity)?
+            else {
+                return None;
+            };
+            item.retain(|name, _| embedded.fields.contains(&name.as_str()));
+            Some(Node::Map(item))
+        };
+
+        let Node::Map(mut properties) = sent.node() else { return Ok(()) };
+        properties.insert(embedded.list.to_owned(), Node::List(all.into_iter().filter_map(item).collect()));
+        (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
+        sent.desired = sent.placeholders.stored(&sent.body);
+
+        // The record does not tell what the list has in AWS, neither now nor if the update fails.
+        state.add_changed_by_hand([embedded.list]);
+        self.change(vec![put(sent.address, state.clone())]).await.map(drop)
+    }
+}

@@ -1,0 +1,69 @@
+//! Keeps handlers from emptying a resource that stays (requirement P35). The plan knows most such cases, but
+//! not those of a rollback or a failed create, and not that a resource has become somebody else's.
+
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::lifecycle::engine::{Engine, RecordedResource};
+use crate::lifecycle::host::Reach;
+use crate::resource_types::OnDelete;
+use crate::stack_plan::ownership::Ownership;
+use crate::stack_plan::removal::companions::{deleted_target, on_delete, works_on};
+use crate::stack_plan::{Operation, Step};
+
+impl Engine<'_> {
+    /// Notes the resources that a clean-up or a destroy deletes.
+    pub(crate) fn expect_deletes(&self, deletes: &[Step]) {
+        self.expect_removals(deletes.iter().filter(|step| step.operation == Operation::Delete));
+    }
+
+    pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
+        self.to_delete.replace(steps.filter_map(RecordedResource::to_delete).collect());
+    }
+
+    /// Whether this invocation is going to delete a resource.
+    pub(super) fn is_doomed(&self, resource: &RecordedResource) -> bool {
+        self.to_delete.borrow().iter().any(|doomed| doomed.is(resource))
+    }
+
+    /// Whether this stack or another one has a resource on record, and is not about to delete it.
+    async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
+        for physical in self.physical_resources(&resource.address, &resource.state) {
+            if self.other_users(&physical.identity, resource).iter().any(|user| !self.is_doomed(user))
+                || self.other_owner(&physical.identity, Reach::Estate).await?.is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the handler of a resource state would empty a resource that is not about to be deleted.
+    pub(crate) async fn would_empty_what_stays(&self, companion: &RecordedResource) -> Result<bool> {
+        let state = &companion.state;
+        if let Some(target) = deleted_target(state) {
+            let has_successor = self.record().resource_states().any(|(id, other)| {
+                let other = RecordedResource::live(id, other);
+                works_on(&other.state, &target) && !other.is(companion) && !self.is_doomed(&other)
+            });
+            // After a failed create, nobody knows whether the resource has existed before.
+            return Ok(companion.remnant().is_some()
+                || has_successor
+                || self
+                    .is_kept_by_a_stack(&RecordedResource::live(ResourceAddress::detached(), &target))
+                    .await?);
+        }
+        if on_delete(state) != OnDelete::EmptiesForDelete {
+            return Ok(false);
+        }
+        let target =
+            self.to_delete.borrow().iter().find(|recorded| works_on(state, &recorded.state)).cloned();
+        let Some(target) = target else { return Ok(true) };
+        for physical in self.physical_resources(&target.address, &target.state) {
+            let is_shared = !self.other_users(&physical.identity, &target).is_empty();
+            if is_shared || matches!(self.ownership(&target, &physical).await?, Ownership::Foreign(_)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,31 @@
+//! A security group and a resource of its own may describe the same rule, which EC2 has only once.
+
+use serde_json::Value;
+
+use crate::lifecycle::engine::{Engine, RecordedResource};
+use crate::resource_types::{Grant, facts};
+use crate::services::{EGRESS, is_same_rule};
+use crate::state::ResourceState;
+
+impl Engine<'_> {
+    /// Whether a resource is a rule that a group which stays has among its own properties too.
+    pub(crate) fn is_inline_rule_too(&self, state: &ResourceState) -> bool {
+        let direction = match facts(state.type_name()).grant {
+            Some(Grant::Ingress) => "SecurityGroupIngress",
+            Some(Grant::Egress) => EGRESS,
+            _ => return false,
+        };
+
+        let mut rule = state.properties().clone();
+        let group_id = rule.as_object_mut().and_then(|rule| rule.shift_remove("GroupId")).unwrap_or_default();
+        let has_rule = |rules: &Value| {
+            rules.as_array().is_some_and(|rules| rules.iter().any(|inline| is_same_rule(inline, &rule)))
+        };
+
+        self.record().resource_states().any(|(address, group)| {
+            group_id == group.id().as_str()
+                && has_rule(&group.properties()[direction])
+                && !self.is_doomed(&RecordedResource::live(address, group))
+        })
+    }
+}

@@ -1,0 +1,56 @@
+//! Secrets Manager is eventually consistent (AWS Secrets Manager API Reference, `ListSecrets`). So a secret that the run may just have
+//! written is missing only once it has been so for some seconds.
+
+use std::collections::BTreeMap;
+
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::engine::Engine;
+use crate::lifecycle::host::Pending;
+use crate::protocol::call::Request;
+use crate::schedule::backoff;
+use crate::schema;
+use crate::secrets::attribute_store::is_kept;
+use crate::value::Secret;
+
+/// How often such a secret is read again. The pauses add up to 7.5 s.
+const RETRIES: u32 = 4;
+
+/// Whether a secret is in an attribute store, which each call of a handler writes.
+fn is_of_handler(secret: &Secret) -> bool {
+    is_kept(secret) || secret.minted.as_ref().is_some_and(|minted| schema::is_custom(&minted.type_name))
+}
+
+/// Whether a read has not found a secret, a key in it, or the response of a handler.
+fn is_missing(error: &Error) -> bool {
+    let lacks_response =
+        error.code() == Code::IntrinsicResolutionRefusalError && error.details().contains_key("attribute");
+    error.code() == Code::SecretNotFound || lacks_response
+}
+
+impl Engine<'_> {
+    /// Reads the secrets that a call sends, and returns their versions.
+    pub(crate) async fn read_secrets_of_call(&self, request: &Request) -> Result<BTreeMap<String, String>> {
+        let read = || self.host.read_secrets(request);
+        let body = request.placeholders.node(&request.body);
+
+        if request.has_new_dependencies || body.secrets().into_iter().any(is_of_handler) {
+            self.read_new_secret(read).await
+        } else {
+            read().await
+        }
+    }
+
+    /// Makes a read, and repeats it for a while if something is missing.
+    pub(crate) async fn read_new_secret<'a, T>(
+        &self,
+        read: impl Fn() -> Pending<'a, Result<T>>,
+    ) -> Result<T> {
+        for retry in 0..RETRIES {
+            match read().await {
+                Err(error) if is_missing(&error) => self.host.sleep(backoff(retry), false).await,
+                result => return result,
+            }
+        }
+        read().await
+    }
+}

@@ -1,0 +1,216 @@
+//! Keeps snapshots up to date (requirement P36). A snapshot is a resource that captures the state of others, its sources: a version
+//! captures its Lambda function, and a deployment captures the methods of its API.
+
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::lifecycle::apply::Deploy;
+use crate::lifecycle::engine::{Engine, put};
+use crate::lifecycle::phases::{DeployOptions, Worked};
+use crate::lifecycle::steps::StepEnd;
+use crate::lifecycle::target::Target;
+use crate::protocol::call::End;
+use crate::provider::Fault;
+use crate::resource_types::snapshot;
+use crate::run::retired_exports;
+use crate::run::steps::apply::{Work, is_raised};
+use crate::services::lambda_version::names_other_version;
+use crate::stack_plan::changes::pins::Pins;
+use crate::stack_plan::changes::snapshots::{Capture, has_leftovers, has_sources};
+use crate::stack_plan::{self, Operation, Plan, Step};
+use crate::state::Change;
+use crate::state::ResourceState;
+use crate::template::{StackTree, exported_resources};
+
+impl Deploy<'_> {
+    /// Notes in the resource state of a snapshot what it captures now. Other resource states stay as they are.
+    pub(crate) fn note_sources(&self, target: &Target<'_>, state: &mut ResourceState) {
+        if let Some(capture) = Capture::for_snapshot(state, &target.dependencies) {
+            capture.note(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id));
+        }
+    }
+
+    /// Gives snapshots the digests that they lack, before a step changes one of their sources. If the run dies after that step,
+    /// the next plan still finds them outdated.
+    pub(crate) async fn complete_snapshots(&self) -> Result<()> {
+        let changes = self.missing_digests();
+        if !changes.is_empty() {
+            self.engine.change(changes).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the changes that [`Self::complete_snapshots`] makes.
+    fn missing_digests(&self) -> Vec<Change> {
+        let record = self.engine.record();
+        let is_changed = |type_name: &str| {
+            let mut steps = self.plan.applies.iter().filter(|step| step.type_name == type_name);
+            steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
+        };
+
+        let mut changes = Vec::new();
+        for (address, state) in record.resource_states() {
+            let Some(facts) = snapshot(state.type_name()) else { continue };
+
+            // A source that is only removed has no step here, but its snapshot has one.
+            if !facts.sources.iter().any(|source| is_changed(source)) && !is_changed(state.type_name()) {
+                continue;
+            }
+
+            if let Some(dependencies) = self.needs.get(address)
+                && let Some(capture) = Capture::for_snapshot(state, dependencies)
+                && let Some(completed) = capture.completed(state, &record)
+            {
+                changes.push(put(address, completed));
+            }
+        }
+        changes
+    }
+
+    /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
+    pub(crate) fn is_outdated(&self, target: &Target<'_>, state: &ResourceState) -> bool {
+        Capture::for_snapshot(state, &target.dependencies).is_some_and(|capture| {
+            capture.differs(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id))
+        })
+    }
+
+    /// Whether a snapshot has to stay although it is outdated, because something else depends on this very one.
+    fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
+        pins.of(address, state, &[]).is_some()
+    }
+
+    /// Replaces a snapshot whose sources have changed, if the plan allows that. Returns `None` if there is no need.
+    pub(crate) async fn renew_snapshot(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<Option<StepEnd>> {
+        if !has_sources(&step.type_name) {
+            return Ok(None);
+        }
+
+        // A deploy may replace only the resource that its plan has named.
+        let may_replace = step.operation == Operation::Replace || step.may_replace;
+        if !may_replace || !step.before.as_ref().is_some_and(|planned| planned.is_same_resource(state)) {
+            return Ok(None);
+        }
+
+        let is_stale = || self.is_outdated(target, state) && !self.is_pinned(&step.id, state);
+        if !step.is_forced() && !is_stale() {
+            return Ok(None);
+        }
+
+        match self.replace(step, target, state).await {
+            // Lambda sees no difference from the last version. If that is another one, this one is still outdated.
+            Err(error)
+                if Fault::from_error(&error) == Fault::AlreadyExists
+                    && !names_other_version(error.message(), state.id())
+                    && target.required_change(state) == stack_plan::RequiredChange::Same =>
+            {
+                let mut state = target.noted(state);
+                self.note_sources(target, &mut state);
+                Ok(Some(self.engine.change(vec![put(target.address, state)]).await?.did(Work::Note)))
+            }
+            end => end.map(Some),
+        }
+    }
+}
+
+impl Engine<'_> {
+    /// Carries out the clean-up of a deploy. A deployment of an API that was made before still has the methods which this deletes,
+    /// so it is made once more.
+    pub async fn clean_up(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Worked> {
+        // An earlier invocation may have made the deployment, and not yet given it to the stage.
+        let is_of_api =
+            |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
+        if self.waiting().iter().any(|recorded| is_of_api(&recorded.state))
+            && self.renew_snapshots(tree, plan, options).await? == End::Unfinished
+        {
+            return Ok(Worked::Unfinished { deletes: 0 });
+        }
+
+        let steps = self.clean_up_steps(tree, plan, options)?;
+        if Box::pin(self.take_stages_from_retained(&steps)).await? == End::Unfinished {
+            return Ok(Worked::Unfinished { deletes: 0 });
+        }
+
+        let delete = async |step: &Step| self.delete_or_postpone(step, plan).await;
+        let worked = self.delete_all(steps, &delete).await;
+
+        // If a delete fails, the others have still been made. So the settings that they shared with other resources are written anyway.
+        let has_ended = match &worked {
+            Ok(worked) => matches!(worked, Worked::Done { .. }),
+            Err(error) => !is_raised(error),
+        };
+        if has_ended && Box::pin(self.write_shared_settings()).await? == End::Unfinished {
+            return Ok(Worked::Unfinished { deletes: 0 });
+        }
+
+        // A snapshot that still shows a deleted source is made anew, and then the old one is deleted.
+        let worked = worked?;
+        let is_outdated = |(_, state): (&ResourceAddress, &ResourceState)| has_leftovers(state);
+        if !matches!(worked, Worked::Done { .. }) || !self.record().resource_states().any(is_outdated) {
+            return Ok(worked);
+        }
+        match self.renew_snapshots(tree, plan, options).await? {
+            End::Done => self.delete_all(self.clean_up_steps(tree, plan, options)?, &delete).await,
+            End::Unfinished => Ok(Worked::Unfinished { deletes: 0 }),
+        }
+    }
+
+    /// Plans the deletes from the record as it is now, without what the plan or a rollback keeps.
+    fn clean_up_steps(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Vec<Step>> {
+        let mut deletes = stack_plan::deletes_in(tree, &self.record())?;
+
+        retired_exports::keep_as_planned(&mut deletes, plan);
+        plan.spared_leftovers.apply(&mut deletes);
+        if let Some(restoration) = options.restoration {
+            restoration.spare(&mut deletes);
+        }
+        Ok(deletes)
+    }
+
+    /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them. An exported snapshot
+    /// waits for the next deploy, which looks for its consumers.
+    async fn renew_snapshots(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<End> {
+        let needs = tree.dependencies()?;
+        let is_renewed = |address: &ResourceAddress| {
+            tree.resource(address).is_some_and(|(stack, resource)| {
+                has_sources(&resource.type_name)
+                    && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
+            })
+        };
+
+        let mut again = stack_plan::build(tree, &self.record(), &plan.imports, &[])?;
+        again.imports = plan.imports.clone();
+        again.applies.retain(|step| {
+            let is_safe_update = step.operation == Operation::Update && !step.may_replace;
+            let mut dependencies = needs.get(&step.id).into_iter().flatten();
+            is_renewed(&step.id) || is_safe_update && dependencies.any(is_renewed)
+        });
+
+        // A step cannot wait for one that was left out.
+        let remaining: Vec<ResourceAddress> = again.applies.iter().map(|step| step.id.clone()).collect();
+        for step in &mut again.applies {
+            step.needs.retain(|need| remaining.contains(need));
+        }
+
+        Box::pin(self.apply_steps(tree, &again, options)).await
+    }
+}

@@ -1,0 +1,199 @@
+//! A deployment of a REST API with a `StageName` takes that stage, which may be somebody else's. Before the deployment is deleted, the
+//! stage gets another one: AWS would otherwise delete it too, or let it go on serving routes that are gone.
+//!
+//! Of the deployments that a stack keeps, the stage has to serve the one with the highest [rank](ResourceState::rank).
+
+use serde_json::{Map, Value, json};
+
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::lifecycle::engine::{Engine, RecordedResource, all_recorded, finish};
+use crate::lifecycle::host::Reach;
+use crate::name::{PhysicalId, RecordKey};
+use crate::protocol::call::{End, Request};
+use crate::resource_types::facts;
+use crate::schema;
+use crate::services::Operation;
+use crate::stack_plan::{self, Step};
+use crate::state::{Record, ResourceState};
+
+/// The property with which a stage names its deployment.
+const DEPLOYMENT_ID: &str = "DeploymentId";
+/// The property with which a deployment names its stage.
+const STAGE_NAME: &str = "StageName";
+/// The key under which a deployment passes on to its successors from which deployment the stack has taken the stage.
+const INHERITED: &str = "inherited";
+
+/// Returns the type and the identifier of the stage that the create of a resource takes.
+pub(crate) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
+    let served = facts(state.type_name()).served_stage?;
+    Some((served.type_name, (served.identifier)(state.properties())?))
+}
+
+/// Returns the other deployments on a record that have the same stage.
+fn rivals(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> {
+    let Some(stage) = served_stage(deployment) else { return Vec::new() };
+    let is_rival = |(_, state): &(&ResourceAddress, &ResourceState)| {
+        !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
+    };
+    record.resource_states().filter(is_rival).map(|(id, state)| RecordedResource::live(id, state)).collect()
+}
+
+/// Returns the id of the deployment that a record gives to a stage, if it has that stage as a resource.
+fn declared_deployment<'r>(
+    mut states: impl Iterator<Item = &'r ResourceState>,
+    deployment: &ResourceState,
+) -> Option<Value> {
+    let served = facts(deployment.type_name()).served_stage?;
+    let stage = (served.identifier)(deployment.properties())?;
+
+    let is_stage = |state: &&ResourceState| {
+        state.type_name() == served.type_name
+            && (served.identifier)(state.properties()).as_ref() == Some(&stage)
+    };
+    states.find(is_stage)?.properties().get(DEPLOYMENT_ID).cloned()
+}
+
+/// Returns the id of the deployment from which a deployment or one of its predecessors has taken its stage.
+fn first_served(deployment: &ResourceState) -> Option<Value> {
+    let found = deployment.found_values().shift_remove(STAGE_NAME)?;
+    Some(found.get(INHERITED).unwrap_or(&found).clone())
+}
+
+impl Engine<'_> {
+    /// Notes which deployment the stage of a new one has served before this stack took it.
+    pub(crate) async fn note_served_deployment(&self, new: &mut ResourceState) -> Result<()> {
+        let Some(served) = self.served_deployment(new).await? else { return Ok(()) };
+
+        let mut own = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
+        let predecessor =
+            own.find(|state| served_stage(state) == served_stage(new) && self.deployment_id(state) == served);
+        let found = match predecessor {
+            Some(predecessor) => first_served(&predecessor).map(|id| json!({ INHERITED: id })),
+            None => Some(served),
+        };
+
+        if let Some(found) = found {
+            new.set_found_values(Map::from_iter([(STAGE_NAME.to_owned(), found)]));
+        }
+        Ok(())
+    }
+
+    /// Reads the id of the deployment that is served by the stage which a deployment names.
+    async fn served_deployment(&self, deployment: &ResourceState) -> Result<Option<Value>> {
+        let Some((type_name, identifier)) = served_stage(deployment) else { return Ok(None) };
+        let stage = self.read(deployment, &type_name.into(), PhysicalId::borrowed(&identifier)).await?;
+        Ok(stage.and_then(|stage| stage.get(DEPLOYMENT_ID).cloned()))
+    }
+
+    fn deployment_id(&self, state: &ResourceState) -> Value {
+        json!(schema::reference(state.type_name(), &self.identifier(state), &state.model()))
+    }
+
+    /// Notes that a new deployment is the last one that has taken its stage.
+    pub(crate) fn outrank_deployments(&self, new: &mut ResourceState) {
+        if let Some(highest) = rivals(&self.record(), new).iter().map(|rival| rival.state.rank()).max() {
+            new.set_rank(highest + 1);
+        }
+    }
+
+    /// Takes the stages from the deployments that leave with a clean-up, and that their policy retains. A release or a destroy
+    /// leaves such stages alone.
+    pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
+        // None of these may get a stage.
+        self.expect_removals(deletes.iter());
+        for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
+            if let Some(state) = step
+                .before
+                .as_ref()
+                .filter(|state| served_stage(state).is_some() && !stack_plan::is_deleted(state))
+            {
+                finish!(self.recover_calls(&step.address, true).await?);
+                finish!(self.hand_stage_over(&step.address, state, None).await?);
+            }
+        }
+        Ok(End::Done)
+    }
+
+    /// Returns the first of some deployments that still exists in the API of the one that is `leaving`.
+    async fn first_existing(
+        &self,
+        leaving: &ResourceState,
+        ids: impl IntoIterator<Item = Value>,
+    ) -> Result<Option<Value>> {
+        let api = leaving.properties()["RestApiId"].as_str().unwrap_or_default();
+
+        for id in ids.into_iter().filter(|id| *id != self.deployment_id(leaving)) {
+            let identifier = format!("{}|{api}", id.as_str().unwrap_or_default());
+            if self.read(leaving, leaving.type_name(), PhysicalId::borrowed(&identifier)).await?.is_some() {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the ids of the deployments that other stacks want the stage to serve, the best first. A stack that is renamed has
+    /// one, for example, and so does the stack that has the stage.
+    async fn deployments_elsewhere(&self, leaving: &ResourceState) -> Result<Vec<Value>> {
+        let mut found = Vec::new();
+        let mut declared = Vec::new();
+        let mut visit = |key: &RecordKey, record: &Record| {
+            if key.region == self.key().region {
+                found.extend(rivals(record, leaving).into_iter().map(|rival| rival.state));
+                declared
+                    .extend(declared_deployment(record.resource_states().map(|(_, state)| state), leaving));
+            }
+        };
+        self.host.other_stacks(Reach::Estate, &mut visit).await?;
+
+        found.sort_by_key(ResourceState::rank);
+        Ok(found.iter().rev().map(|rival| self.deployment_id(rival)).chain(declared).collect())
+    }
+
+    /// Returns the id of the deployment that gets the stage of one that leaves. `returning` is about to be on record again.
+    async fn heir(
+        &self,
+        leaving: &ResourceState,
+        returning: Option<&ResourceState>,
+    ) -> Result<Option<Value>> {
+        let earlier = leaving.found_values().shift_remove(STAGE_NAME).filter(Value::is_string);
+        if let Some(earlier) = self.first_existing(leaving, earlier).await? {
+            return Ok(Some(earlier));
+        }
+
+        let mut staying = rivals(&self.record(), leaving);
+        staying.retain(|rival| !self.is_doomed(rival));
+        let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
+        let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
+        if let Some(own) = candidates.max_by_key(|state| state.rank()) {
+            return Ok(Some(self.deployment_id(own)));
+        }
+
+        let mut own = all_recorded(&self.record());
+        own.retain(|recorded| !recorded.is_pending && !self.is_doomed(recorded));
+        let declared = declared_deployment(own.iter().map(|recorded| &recorded.state), leaving);
+        let elsewhere = self.deployments_elsewhere(leaving).await?;
+        self.first_existing(leaving, declared.into_iter().chain(elsewhere).chain(first_served(leaving))).await
+    }
+
+    /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.
+    pub(crate) async fn hand_stage_over(
+        &self,
+        address: &ResourceAddress,
+        leaving: &ResourceState,
+        returning: Option<&ResourceState>,
+    ) -> Result<End> {
+        let Some((type_name, identifier)) = served_stage(leaving) else { return Ok(End::Done) };
+        if self.served_deployment(leaving).await? != Some(self.deployment_id(leaving)) {
+            return Ok(End::Done);
+        }
+        let Some(heir) = self.heir(leaving, returning).await? else { return Ok(End::Done) };
+
+        let request = Request {
+            identifier: Some(identifier.into()),
+            body: json!([{ "op": "add", "path": format!("/{DEPLOYMENT_ID}"), "value": heir }]),
+            ..Request::new(Operation::Update, address, &type_name.into(), Vec::new())
+        };
+        self.call(request, None).await
+    }
+}

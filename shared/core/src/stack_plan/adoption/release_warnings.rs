@@ -1,0 +1,89 @@
+//! Warns of changes after which `cdkdctl release` may be unable to give an adopted stack back to CloudFormation.
+//!
+//! CloudFormation cannot import every type. An adoption leaves such resources in their CloudFormation stack, and a release needs
+//! to find them there under the same logical ids.
+
+use crate::address::{ResourceAddress, StackPath};
+use crate::provider::single_resource_stack::has_to_remain;
+use crate::references::unadopted::Address;
+use crate::resource_types::facts;
+use crate::stack_plan::{Operation, Step};
+use crate::state::{Record, ResourceState};
+use crate::template::StackTree;
+
+pub(crate) fn for_step(step: &Step, record: &Record) -> Option<String> {
+    match &step.before {
+        None => for_new_resource(step, record),
+        Some(state) => for_existing_resource(step, state),
+    }
+}
+
+fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
+    if step.operation != Operation::Create || can_be_released(step) {
+        return None;
+    }
+
+    let is_adopted_stack = record.resource_states().any(|(_, state)| state.is_imported());
+    if !is_adopted_stack {
+        return None;
+    }
+
+    Some(format!(
+        "CloudFormation cannot import `{}` ({}), so `cdkdctl release` is refused as long as the stack has it",
+        step.id, step.type_name
+    ))
+}
+
+/// Whether CloudFormation can import the resource that a step creates, or create a second one beside it.
+fn can_be_released(step: &Step) -> bool {
+    // A new resource has no physical id yet.
+    if !has_to_remain(&step.type_name, &"".into(), &step.desired) {
+        return true;
+    }
+
+    let Some(unique_property) = facts(&step.type_name).coexists_without else { return false };
+    step.desired.get(unique_property).is_none()
+}
+
+/// Warns if a step takes a resource out of the CloudFormation stack in which the adoption has left it.
+fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
+    let Address { stack, .. } = Address::from_state(state)?;
+
+    let changes_handler = state.properties()["ServiceToken"] != step.desired["ServiceToken"];
+    let consequence = match step.operation {
+        Operation::Replace => "its replacement will not be in that stack",
+        Operation::Update if changes_handler => "is removed from that stack if its handler changes",
+        _ => return None,
+    };
+
+    Some(format!(
+        "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}; `cdkdctl release` may then be refused",
+        step.id
+    ))
+}
+
+/// Warns of resources that have just got another logical id or stack in the app, while CloudFormation still has the old one.
+pub(crate) fn for_moves(tree: &StackTree<'_>, record: &Record) -> Vec<String> {
+    record.arrived_resources().filter_map(|id| for_move(tree, record, id)).collect()
+}
+
+fn for_move(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Option<String> {
+    let in_cloudformation = Address::from_state(record.view(id)?)?;
+
+    let (path, logical_id) = id.parts();
+    let in_app = Address { stack: stack_name(tree, &path)?, logical_id: &logical_id };
+    if in_cloudformation == in_app {
+        return None;
+    }
+
+    Some(format!(
+        "`{id}` stays in the CloudFormation stack `{}` as `{}`; `cdkdctl release` is refused until it moves back",
+        in_cloudformation.stack, in_cloudformation.logical_id
+    ))
+}
+
+/// Returns the name in the `AWS::StackId` of a stack, which has the form `arn:…:stack/NAME/UUID`.
+fn stack_name<'t>(tree: &'t StackTree<'_>, path: &StackPath) -> Option<&'t str> {
+    let stack = tree.stack(path).ok()?;
+    stack.pseudo.stack_id.split('/').nth(1)
+}

@@ -1,0 +1,198 @@
+//! Plans `deploy --adopt`, which imports existing resources instead of creating them, as `cdk import` does.
+//! `--import-existing-resources` finds such resources by their names.
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::stack::{cannot_adopt, turn_into_adoption};
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result, nearest};
+use crate::name::{Account, PhysicalId, RecordKey, Region, ResourceType};
+use crate::preview::has_unknown;
+use crate::provider::single_resource_stack::is_only_a_note;
+use crate::schema::Handler;
+use crate::secrets::dynamic_reference::HEAD;
+use crate::stack_plan::checks::diagnostics::FixedName;
+use crate::stack_plan::checks::validation::place;
+use crate::stack_plan::identity::is_other_type_of;
+use crate::stack_plan::rollback::retained::is_retained_when_it_leaves;
+use crate::stack_plan::{Operation, Plan, Step};
+use crate::state::{Record, ResourceState};
+use crate::value::MASK;
+use crate::{json, schema};
+
+impl Plan {
+    pub(crate) fn adopted_resources(&self) -> impl Iterator<Item = &ResourceAddress> {
+        self.applies.iter().filter(|step| step.operation == Operation::Adopt).map(|step| &step.address)
+    }
+}
+
+impl FixedName<'_> {
+    /// Whether `importExistingResources` imports a resource of this name. As in CloudFormation, the step has to create the first
+    /// resource of its logical id, and the deletion policy has to retain it.
+    pub fn is_importable(&self) -> bool {
+        let step = self.step;
+        let can_be_read =
+            schema::lookup(&step.type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
+        let has_secret = self.identifier.contains(HEAD) || self.identifier.contains(MASK);
+
+        step.operation == Operation::Create && is_retained_when_it_leaves(step) && can_be_read && !has_secret
+    }
+
+    /// Returns the physical id of the resource with this name, which has the `model`. There is none if the stack has that resource
+    /// under another logical id, because only a move keeps it then.
+    pub fn id_to_import(&self, model: &Value, record: &Record) -> Option<PhysicalId> {
+        let type_name = &self.step.type_name;
+        let physical_id = PhysicalId::from(schema::reference(type_name, &self.identifier, model));
+
+        for (_, state) in record.resource_states().chain(record.pending_resources()) {
+            if state.type_name() == type_name && [&physical_id, &self.identifier].contains(&state.id()) {
+                return None;
+            }
+        }
+        Some(physical_id)
+    }
+
+    /// Creates the error for a name of which AWS does not say whether it exists.
+    pub fn unreadable(&self, key: &RecordKey, reason: &str) -> Error {
+        let message = format!("cdkd cannot find out whether `{}` exists: {reason}", self.name);
+        cannot_adopt(key, &self.step.address, message).hint(
+            "allow the role `cdkd-exec` to read it; or leave out `--import-existing-resources`, and name the resources with `--adopt`",
+        )
+    }
+}
+
+/// Lets a deploy import the resources with these physical ids instead of creating them.
+///
+/// # Errors
+/// Returns `CannotAdopt` for each logical id that the template lacks or that has another resource already, and for each resource
+/// that cdkd cannot look up.
+pub(crate) fn adopt_existing(
+    plan: &mut Plan,
+    account: &Account,
+    record: &Record,
+    existing: &IndexMap<ResourceAddress, PhysicalId>,
+) -> Result<()> {
+    let mut errors = Vec::new();
+    for (address, physical_id) in existing {
+        if let Err(error) = plan_import(plan, account, record, address, physical_id) {
+            errors.push(error);
+        }
+    }
+    Error::all(errors)
+}
+
+fn plan_import(
+    plan: &mut Plan,
+    account: &Account,
+    record: &Record,
+    address: &ResourceAddress,
+    physical_id: &PhysicalId,
+) -> Result<()> {
+    if let Some(state) = record.view(address)
+        && !changes_only_type(plan, address, state, physical_id)
+    {
+        // An earlier run may have imported the resource.
+        if state.id() == physical_id {
+            return Ok(());
+        }
+        let message = format!("`{address}` is already in the state, as `{}`", state.id());
+        return Err(cannot_adopt(&plan.key, address, message));
+    }
+
+    let Some(step) = plan.applies.iter_mut().find(|step| step.address == *address) else {
+        return Err(not_in_template(plan, address));
+    };
+
+    let location = place(&plan.key, address);
+    check_importable(step, account, &plan.key.region, physical_id).map_err(|error| error.place(&location))?;
+
+    if step.provisioner.has_parts() {
+        plan.warnings.push(format!(
+            "the next deploy overwrites the policy of `{address}`, and a rollback does not restore its current statements"
+        ));
+    }
+    turn_into_adoption(step, physical_id);
+    Ok(())
+}
+
+/// Whether a resource of the stack is imported again under another type, as when a table becomes a global table.
+fn changes_only_type(
+    plan: &Plan,
+    address: &ResourceAddress,
+    state: &ResourceState,
+    physical_id: &PhysicalId,
+) -> bool {
+    plan.step(address).is_ok_and(|step| is_other_type_of(state, &step.type_name, physical_id))
+}
+
+fn check_importable(step: &Step, account: &Account, region: &Region, physical_id: &PhysicalId) -> Result<()> {
+    // The template says to which roles, queues or topics a policy is attached, so the id only confirms that.
+    if step.provisioner.has_parts() {
+        // The deploy checks the id once all values are known.
+        if has_unknown(&step.desired) {
+            return Ok(());
+        }
+        return check_id_of_policy(&step.address, &step.desired, physical_id);
+    }
+
+    let hint = "leave it out of `adopt`, and write its name or ARN into the app instead";
+    if !step.provisioner.has_schema() {
+        let message = format!("a resource of the type {} cannot be taken over", step.type_name);
+        return Err(Error::new(Code::CannotAdopt, message).hint(hint));
+    }
+
+    let needs_own_stack =
+        step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
+    if needs_own_stack || lacks_identifier(step, account, region, physical_id) {
+        return Err(no_identifier(&step.address, &step.type_name, physical_id).hint(hint));
+    }
+    Ok(())
+}
+
+/// Whether Cloud Control needs an identifier that the physical id and the properties do not give. A value that is known only
+/// during the deploy counts as given.
+fn lacks_identifier(step: &Step, account: &Account, region: &Region, physical_id: &PhysicalId) -> bool {
+    if !step.provisioner.can_import() {
+        return false;
+    }
+
+    let Some(schema) = schema::lookup(&step.type_name) else { return false };
+    schema::identifier_of_reference(&schema, account, region, physical_id, &step.desired).is_none()
+}
+
+/// Checks that the id with which a policy is imported is its name, or one of its queues or topics.
+///
+/// # Errors
+/// Returns `CannotAdopt`.
+pub(crate) fn check_id_of_policy(
+    address: &ResourceAddress,
+    properties: &Value,
+    physical_id: &PhysicalId,
+) -> Result<()> {
+    for name in ["Queues", "Topics", "PolicyName"] {
+        if json::strings(&properties[name]).any(|text| text == physical_id) {
+            return Ok(());
+        }
+    }
+
+    let message =
+        format!("`{physical_id}` is neither a queue or a topic of `{address}`, nor its `PolicyName`");
+    Err(Error::new(Code::CannotAdopt, message))
+}
+
+fn not_in_template(plan: &Plan, address: &ResourceAddress) -> Error {
+    let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{address}`"));
+
+    let candidates = plan.applies.iter().map(|step| &step.address);
+    match nearest(address, candidates) {
+        Some(similar) => error.hint(format!("did you mean `{similar}`?")),
+        None => error,
+    }
+}
+
+/// Returns the error for a resource whose Cloud Control identifier does not follow from its physical id.
+pub(crate) fn no_identifier(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> Error {
+    let message = format!("the identifier of `{id}` ({type_name}) cannot be determined from `{physical_id}`");
+    Error::new(Code::CannotAdopt, message)
+}

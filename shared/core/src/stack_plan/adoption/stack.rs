@@ -1,0 +1,120 @@
+//! Plans the adoption of a CloudFormation stack. Its resources are recorded as they are, and nothing is created or changed.
+//!
+//! [`super::resource_import`] does the same for single resources in an ordinary deploy.
+
+use indexmap::IndexMap;
+
+use crate::address::ResourceAddress;
+use crate::assembly::description::AdoptedStack;
+use crate::error::{Code, Error, Result};
+use crate::name::{PhysicalId, RecordKey};
+use crate::provider::single_resource_stack::has_to_remain;
+use crate::stack_plan::build::is_passed_over;
+use crate::stack_plan::checks::validation::place;
+use crate::stack_plan::{Operation, Plan, PlannedResources, Step, is_wanted_in};
+use crate::state::Record;
+use crate::template::{Imports, StackTree, ValueSources};
+
+/// Turns the steps of a plan into adoptions. `physical_ids` lists the resources of the CloudFormation stack.
+///
+/// # Errors
+/// Returns `CannotAdopt` if the plan would have to create or delete a resource. That happens if the stack has changed since an
+/// interrupted adoption.
+pub fn adopt(plan: &mut Plan, physical_ids: &IndexMap<ResourceAddress, PhysicalId>) -> Result<()> {
+    let mut errors = Vec::new();
+
+    for step in &plan.deletes {
+        let address = &step.address;
+        let message = format!("`{address}` is in the state, but CloudFormation does not have it any more");
+        errors.push(cannot_adopt(&plan.key, address, message));
+    }
+
+    for step in &mut plan.applies {
+        if let Some(physical_id) = physical_ids.get(&step.address) {
+            turn_into_adoption(step, physical_id);
+        } else {
+            let message = format!("CloudFormation has no resource for `{}` of the template", step.address);
+            errors.push(cannot_adopt(&plan.key, &step.address, message));
+        }
+    }
+
+    Error::all(errors)
+}
+
+pub(super) fn turn_into_adoption(step: &mut Step, physical_id: &PhysicalId) {
+    step.operation = Operation::Adopt;
+    step.identifier = Some(physical_id.to_owned());
+    step.why.clear();
+}
+
+/// Names the resources that stay in the CloudFormation stack, because `cdkdctl release` could not import them again.
+pub fn warn_of_remaining_resources(plan: &mut Plan, adopted: &AdoptedStack) {
+    let mut left = Vec::new();
+    for step in &plan.applies {
+        let Some(physical_id) = &step.identifier else { continue };
+        if has_to_remain(&step.type_name, physical_id, &step.desired)
+            || adopted.handles.contains(&step.address)
+            || adopted.keeps_custom_resource(&step.address, &step.type_name, &step.desired)
+        {
+            left.push(step.id.as_str());
+        }
+    }
+    if left.is_empty() {
+        return;
+    }
+
+    let warning = format!(
+        "CloudFormation keeps {} of {}, because it could never import such resources again; cdkd changes and deletes \
+         them through CloudFormation",
+        left.join(", "),
+        plan.key
+    );
+    plan.warnings.push(warning);
+}
+
+/// Checks that the plan of an adoption has every resource of the CloudFormation stack, and that cdkd can evaluate all properties
+/// and outputs. `physical_ids` lists the resources of that stack.
+///
+/// # Errors
+/// Returns `CannotAdopt` for each resource whose condition is false, and the errors of all expressions.
+pub fn check_adoption(
+    tree: &StackTree<'_>,
+    record: &Record,
+    imports: &dyn Imports,
+    plan: &Plan,
+    physical_ids: &IndexMap<ResourceAddress, PhysicalId>,
+) -> Result<()> {
+    let mut errors = Vec::new();
+
+    for address in physical_ids.keys() {
+        if has_false_condition(tree, address) {
+            let message =
+                format!("CloudFormation has `{}`, but its condition is false", address.logical_id());
+            let hint = "give the parameters the values with which the stack was deployed";
+            errors.push(cannot_adopt(&plan.key, address, message).hint(hint));
+        }
+    }
+
+    let sources = ValueSources { resources: &PlannedResources::new(record, plan), imports };
+    for step in plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
+        if let Err(error) = tree.properties(&step.address, sources) {
+            errors.push(error.place(&place(&plan.key, &step.address)));
+        }
+    }
+
+    for (path, _) in tree.stacks() {
+        if let Err(error) = tree.outputs(path, sources) {
+            errors.push(error);
+        }
+    }
+    Error::all(errors)
+}
+
+fn has_false_condition(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
+    let Some((_, resource)) = tree.resource(address) else { return false };
+    !is_passed_over(resource) && !is_wanted_in(tree, address)
+}
+
+pub(super) fn cannot_adopt(key: &RecordKey, address: &ResourceAddress, message: String) -> Error {
+    Error::new(Code::CannotAdopt, message).place(&place(key, address))
+}

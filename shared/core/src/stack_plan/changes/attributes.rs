@@ -1,0 +1,366 @@
+//! Says what a step does to an attribute of its resource (requirement E47).
+
+use serde_json::Value;
+
+use crate::json;
+use crate::name::ResourceType;
+use crate::resource_types::{decides_stream, facts, is_table_stream};
+use crate::safeguard::Safeguard;
+use crate::schema::{self, PropertyPath};
+use crate::stack_plan::{Operation, Step};
+use crate::state::{GIVEN_NAME, ResourceState};
+use crate::template::ChangeLikelihood;
+use crate::value::{MASK, Node, strictly_equal};
+
+/// The endings of attributes that say where a resource is, or what it is called.
+const LOCATORS: &[&str] = &[
+    "ARN",
+    "Address",
+    "Arn",
+    "CidrBlock",
+    "Endpoint",
+    "ID",
+    "Id",
+    "Identifier",
+    "Ip",
+    "Name",
+    "Port",
+    "URL",
+    "Uri",
+    "Url",
+    "Zone",
+];
+/// Words in the names of attributes that may change with any update.
+const VOLATILE: &[&str] = &["Current", "Latest", "Public", "Version"];
+
+/// The attributes of a VPC that are ids although their names do not say so. What they identify lasts as long as the VPC.
+const DEFAULTS_OF_VPC: &[&str] = &["DefaultNetworkAcl", "DefaultSecurityGroup"];
+
+/// What a plan knows of an update in place, or of a check.
+#[derive(Clone, Debug)]
+pub(crate) struct Update {
+    /// The desired properties. Unknown parts are replaced by their reason in parentheses.
+    desired: Value,
+    /// The properties that get another value.
+    changed: Vec<String>,
+    /// How likely the desired properties are to change before the step, unless they are certain.
+    likelihood: Option<ChangeLikelihood>,
+    pub changes_arn: bool,
+}
+
+/// What is known of an attribute after an update.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Outlook {
+    /// The attribute is part of the identity of the resource, or repeats a property that is certain to stay.
+    Stays,
+    /// The attribute is this likely to change. Otherwise it has the value on record.
+    MayChange(ChangeLikelihood),
+    /// The attribute repeats a property, which gets this value unless that counts as unknown.
+    Becomes(Node, ChangeLikelihood),
+}
+
+impl Update {
+    /// `likelihood` says how likely to change the least stable value is that the step was planned with.
+    pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
+        let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
+        is_in_place.then(|| Self {
+            desired: step.desired.clone(),
+            changed: step.why.clone(),
+            likelihood,
+            changes_arn: changes_arn(step),
+        })
+    }
+
+    /// Returns how likely a value is to change that every update renews, such as a version.
+    pub(crate) fn of_any_change(&self) -> ChangeLikelihood {
+        if self.changed.is_empty() { self.of_inputs() } else { ChangeLikelihood::OnUpdate }
+    }
+
+    /// Predicts what `Fn::GetAtt` returns for an attribute after the update.
+    pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
+        let type_name = state.type_name();
+        let before = state.properties();
+        let value =
+            state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
+        let text = value.and_then(json::scalar).unwrap_or_default();
+
+        if is_table_stream(type_name, name) {
+            let keeps_stream =
+                value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
+            return Outlook::MayChange(if keeps_stream { self.of_inputs() } else { self.of_any_change() });
+        }
+
+        let is_version = facts(type_name).versions.contains(&name);
+        let is_changing_arn = self.changes_arn && text.starts_with("arn:");
+        if schema::is_custom(type_name) || is_version || is_changing_arn {
+            return Outlook::MayChange(self.of_any_change());
+        }
+
+        if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
+            return Outlook::Stays;
+        }
+
+        if let Some(property) = before.get(name)
+            && value.is_none_or(|value| strictly_equal(value, property))
+        {
+            return self.repeated_property(name);
+        }
+
+        // An address or a name is expected to stay, unless it is built from a property that changes.
+        if is_locator(name) && !self.changes_source_of(name, &text, before) {
+            return Outlook::MayChange(ChangeLikelihood::Unexpected);
+        }
+        Outlook::MayChange(self.of_any_change())
+    }
+
+    /// Predicts an attribute that has the name and the value of a property.
+    fn repeated_property(&self, name: &str) -> Outlook {
+        let is_changed = self.changed.iter().any(|changed| changed == name);
+        if !is_changed {
+            return self.likelihood.map_or(Outlook::Stays, Outlook::MayChange);
+        }
+
+        match self.desired.get(name) {
+            Some(desired) if is_plain(desired) => Outlook::Becomes(Node::literal(desired), self.of_inputs()),
+            _ => Outlook::MayChange(ChangeLikelihood::OnUpdate),
+        }
+    }
+
+    /// Whether the update changes a property from which an attribute seems to be built, as `Endpoint.Port` is from `Port`.
+    fn changes_source_of(&self, attribute: &str, value: &str, before: &Value) -> bool {
+        for property in &self.changed {
+            if last_segment(attribute).ends_with(property.as_str()) {
+                return true;
+            }
+
+            let Some(old) = json::scalar(&before[property]) else { continue };
+            if value.split([':', '/', '.']).any(|part| part == old) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns how likely the values are to change that the resource gets from others.
+    fn of_inputs(&self) -> ChangeLikelihood {
+        self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
+    }
+}
+
+/// What a plan knows of a resource that it creates, also as a replacement.
+#[derive(Clone, Debug)]
+pub(crate) struct Creation {
+    type_name: ResourceType,
+    /// The desired properties. Unknown parts are replaced by their reason in parentheses.
+    desired: Value,
+    /// How likely the desired properties are to change before the step, unless they are certain.
+    pub likelihood: Option<ChangeLikelihood>,
+}
+
+impl Creation {
+    pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
+        let is_new = matches!(step.operation, Operation::Create | Operation::Replace);
+        is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
+    }
+
+    /// Returns the name that the resource gets back after somebody has deleted it, if its `Ref` is that name. `former_names` is what
+    /// [`ResourceState::former_names`] has noted.
+    pub fn former_reference(&self, former_names: &Value) -> Option<Node> {
+        let schema = schema::lookup(&self.type_name)?;
+        let property = &schema.name.as_ref()?.property;
+
+        let name = match self.desired.get(property) {
+            None => former_names.get(self.type_name.as_str())?,
+            Some(given) => former_names.get(GIVEN_NAME).filter(|former| *former == given)?,
+        };
+        let name = name.as_str()?;
+
+        let is_identifier = schema.primary_identifier == [PropertyPath::new([property.as_str()])];
+        let is_reference = schema::reference(&self.type_name, name, &self.desired) == name;
+        (is_identifier && is_reference).then(|| Node::text(name))
+    }
+
+    /// Returns the value of an attribute that repeats a property. Names and versions stay unknown, because AWS may rewrite them.
+    pub fn attribute(&self, name: &str) -> Option<Node> {
+        let value = self.desired.get(name).filter(|value| value.is_string() && is_plain(value))?;
+        let schema = schema::lookup(&self.type_name)?;
+        let path = PropertyPath::new([name]);
+        let may_differ = schema::is_custom(&self.type_name)
+            || schema.primary_identifier.contains(&path)
+            || schema.name.as_ref().is_some_and(|naming| naming.property == name)
+            || VOLATILE.iter().any(|word| name.contains(word));
+        (!may_differ).then(|| Node::literal(value))
+    }
+}
+
+/// Whether a desired value is a scalar that contains neither a secret nor something unknown.
+fn is_plain(desired: &Value) -> bool {
+    json::scalar(desired)
+        .is_some_and(|text| !["(", "{{resolve:", MASK].iter().any(|mark| text.contains(mark)))
+}
+
+/// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
+fn changes_arn(step: &Step) -> bool {
+    let Some(state) = step.before.as_ref() else {
+        return false;
+    };
+    if step.operation != Operation::Update {
+        return false;
+    }
+
+    // The partition, the service, the region and the account come first in an ARN, and never change.
+    let attributes = state.attributes();
+    let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
+    let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
+
+    let before = state.properties();
+    step.why
+        .iter()
+        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| parts.contains(&old)))
+}
+
+/// Whether an attribute is part of the identity of a resource. An update in place never changes it.
+fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
+    if is_table_stream(type_name, attribute) || facts(type_name).versions.contains(&attribute) {
+        return false;
+    }
+    let Some(schema) = schema::lookup(type_name) else { return false };
+
+    let path = PropertyPath::new([attribute]);
+    if schema.create_only.contains(&path) || schema.primary_identifier.contains(&path) {
+        return true;
+    }
+
+    let is_id_or_arn =
+        attribute.ends_with("Id") || attribute.ends_with("Arn") || DEFAULTS_OF_VPC.contains(&attribute);
+    is_id_or_arn && schema.is_read_only(&path)
+}
+
+/// Whether the name of an attribute suggests a stable address or name, such as `Endpoint.Address`.
+fn is_locator(attribute: &str) -> bool {
+    let is_volatile = VOLATILE.iter().any(|word| attribute.contains(word));
+    !is_volatile && LOCATORS.iter().any(|ending| last_segment(attribute).ends_with(ending))
+}
+
+fn last_segment(attribute: &str) -> &str {
+    attribute.rsplit('.').next().unwrap_or(attribute)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Outlook::{Becomes, MayChange, Stays};
+    use super::*;
+    use crate::template::ChangeLikelihood::{OnReplacement, OnUpdate, Unexpected};
+
+    #[test]
+    fn e47_an_attribute_stays_or_follows_a_property_or_is_unknown() {
+        let parameter = "AWS::SSM::Parameter";
+        let database = "AWS::RDS::DBInstance";
+        let before = json!({"Value": "one", "Description": "a", "Port": "5432"});
+        let attributes = json!({"Endpoint": {"Address": "db.example", "Port": "5432"}, "PublicIp": "192.0.2.1", "Answer": "x", "StreamArn": "s"});
+        let described = Some(("Description", "b"));
+        let table = [
+            ("AWS::SQS::Queue", "Arn", described, Unexpected, Stays),
+            ("AWS::EC2::VPC", "DefaultSecurityGroup", described, Unexpected, Stays),
+            (parameter, "Value", described, Unexpected, MayChange(Unexpected)),
+            (parameter, "Value", None, OnUpdate, MayChange(OnUpdate)),
+            (parameter, "Value", Some(("Value", "two")), Unexpected, Becomes(Node::text("two"), Unexpected)),
+            (parameter, "Value", Some(("Value", "(known after `Queue`)")), Unexpected, MayChange(OnUpdate)),
+            (
+                parameter,
+                "Value",
+                Some(("Value", "{{resolve:ssm-secure:/p}}")),
+                Unexpected,
+                MayChange(OnUpdate),
+            ),
+            (database, "Endpoint.Address", Some(("Port", "5433")), Unexpected, MayChange(Unexpected)),
+            (database, "Endpoint.Port", described, Unexpected, MayChange(Unexpected)),
+            (database, "Endpoint.Port", Some(("Port", "5433")), Unexpected, MayChange(OnUpdate)),
+            ("AWS::EC2::Instance", "PublicIp", described, Unexpected, MayChange(OnUpdate)),
+            ("AWS::DynamoDB::Table", "StreamArn", described, Unexpected, MayChange(Unexpected)),
+            (
+                "AWS::DynamoDB::Table",
+                "StreamArn",
+                Some(("StreamSpecification", "b")),
+                Unexpected,
+                MayChange(OnUpdate),
+            ),
+            ("Custom::Any", "Answer", described, Unexpected, MayChange(OnUpdate)),
+            ("Custom::Any", "Answer", None, OnReplacement, MayChange(OnReplacement)),
+        ];
+        for (type_name, name, change, likelihood, expected) in table {
+            let mut state = ResourceState::new(type_name, "id");
+            let mut desired = before.clone();
+            state.set_properties(before.clone());
+            state.set_attributes(attributes.as_object().unwrap().clone());
+            let mut changed = Vec::new();
+            if let Some((property, value)) = change {
+                desired[property] = json!(value);
+                changed.push(property.to_owned());
+            }
+            let found = Update { desired, changed, likelihood: Some(likelihood), changes_arn: false }
+                .attribute(&state, name);
+            assert_eq!(found, expected, "{type_name}.{name} after {change:?}");
+        }
+    }
+
+    #[test]
+    fn e47_an_attribute_that_repeats_a_certain_property_stays() {
+        let mut state = ResourceState::new("AWS::SSM::Parameter", "id");
+        state.set_properties(json!({"Value": "one", "Description": "a"}));
+        let desired = json!({"Value": "one", "Description": "b"});
+        let changed = vec!["Description".to_owned()];
+        assert_eq!(
+            Update { desired, changed, likelihood: None, changes_arn: false }.attribute(&state, "Value"),
+            Stays
+        );
+    }
+
+    #[test]
+    fn a_former_name_tells_the_reference_only_where_that_is_the_name() {
+        let function = "AWS::Lambda::Function";
+        let table = [
+            (function, json!({}), Some(Node::text("former"))),
+            (function, json!({ "FunctionName": "given" }), None),
+            ("AWS::SQS::Queue", json!({}), None),
+            ("AWS::SNS::Topic", json!({}), None),
+        ];
+        for (type_name, desired, expected) in table {
+            let creation = Creation { type_name: type_name.into(), desired, likelihood: None };
+            assert_eq!(creation.former_reference(&json!({ type_name: "former" })), expected, "{type_name}");
+            assert_eq!(creation.former_reference(&json!({ "AWS::Other::Type": "former" })), None);
+        }
+
+        let noted = json!({ GIVEN_NAME: "given" });
+        for (name, expected) in [(json!("given"), Some(Node::text("given"))), (json!("other"), None)] {
+            let creation = Creation {
+                type_name: function.into(),
+                desired: json!({ "FunctionName": name }),
+                likelihood: None,
+            };
+            assert_eq!(creation.former_reference(&noted), expected);
+        }
+    }
+
+    #[test]
+    fn e47_of_a_new_resource_only_attributes_are_known_that_repeat_a_known_property() {
+        let parameter = "AWS::SSM::Parameter";
+        let table = [
+            (parameter, "Value", "one", true),
+            (parameter, "Value", "(known after `Queue`)", false),
+            (parameter, "Value", "{{resolve:secretsmanager:s}}", false),
+            ("AWS::EC2::Subnet", "VpcId", "vpc-1", true),
+            ("AWS::RDS::DBInstance", "DBInstanceIdentifier", "Orders", false),
+            ("AWS::RDS::DBInstance", "EngineVersion", "8.0", false),
+            ("Custom::Any", "Value", "one", false),
+        ];
+        for (type_name, name, value, is_known) in table {
+            let creation =
+                Creation { type_name: type_name.into(), desired: json!({ name: value }), likelihood: None };
+            assert_eq!(creation.attribute(name), is_known.then(|| Node::text(value)), "{type_name}.{name}");
+            assert_eq!(creation.attribute("Arn"), None);
+        }
+    }
+}

@@ -1,0 +1,829 @@
+//! Prepares the properties on record for a comparison, and creates the patch for an update.
+
+use std::borrow::Cow;
+
+use serde_json::{Map, Value, json};
+
+use crate::error::{Code, Error, Result};
+use crate::name::ResourceType;
+use crate::resource_types::{facts, fixed_defaults, is_instruction};
+use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
+use crate::state::{Record, ResourceState};
+use crate::value::{MASK, Node};
+use crate::{json, schema, services};
+
+/// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
+/// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
+pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
+    let mut before = with_converted_fixed_values(state);
+    take_spelling(state.type_name(), &mut before, || desired.preview());
+
+    let has_notes = state.own().texts.is_some();
+    let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
+    if !may_differ && !state.may_deviate() {
+        return before;
+    }
+
+    let with_other_secret = if may_differ { other_secrets(&state.lifted(), desired) } else { Vec::new() };
+    let mut before = before.into_owned();
+    if let Some(properties) = before.as_object_mut() {
+        properties.retain(|name, _| !with_other_secret.contains(name));
+        let defaults = fixed_defaults(state.type_name(), state.properties());
+        for name in state.changed_by_hand() {
+            // A property that the template leaves at its default counts as removed, so that it gets the default again.
+            if let Some(default) = defaults.get(name) {
+                properties.entry(name).or_insert_with(|| default.clone());
+            }
+            properties.entry(name).and_modify(set_apart);
+        }
+
+        // A failed update may have set a property or not, so the next one sends it in any case.
+        for (name, attempted) in state.attempted() {
+            let known = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
+            let mut value = known.cloned().unwrap_or_default();
+            set_apart(&mut value);
+            properties.insert(name.to_owned(), value);
+        }
+    }
+    Cow::Owned(before)
+}
+
+/// Spells an identifying property as the template does, if both mean the same. A replacement would collide with the resource itself.
+pub(crate) fn take_spelling(
+    type_name: &ResourceType,
+    before: &mut Cow<'_, Value>,
+    desired: impl FnOnce() -> Value,
+) {
+    let Some(spelling) = facts(type_name).spelling else { return };
+    let name = spelling.property;
+    let desired = desired();
+    let [old, new] = [&before[name], &desired[name]]
+        .map(|value| (spelling.normalized)(value.as_str().unwrap_or_default()));
+    if old == new
+        && before[name] != desired[name]
+        && let Some(properties) = before.to_mut().as_object_mut()
+    {
+        properties.shift_remove(name);
+        properties.extend(desired.get(name).map(|value| (name.to_owned(), value.clone())));
+    }
+}
+
+/// Returns the properties on record, of which earlier versions of cdkd have left spellings such as `"True"`
+/// unconverted. Such a property is sent once more, because a direct call may have read it as false. A
+/// create-only one is converted, so that nothing is replaced.
+fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
+    let recorded = state.properties();
+    let has_other_spelling = |text: &str| {
+        let converted = json::boolean(text).map(|flag| flag.to_string());
+        let converted = converted.or_else(|| text.parse::<i64>().ok().map(|number| number.to_string()));
+        converted.is_some_and(|converted| converted != text)
+    };
+    if !json::strings(recorded).any(has_other_spelling) {
+        return Cow::Borrowed(recorded);
+    }
+
+    let schema = schema::lookup(state.type_name()).unwrap_or_default();
+    let mut converted = recorded.clone();
+    schema::coerce(&schema, &mut converted);
+
+    let mut properties = recorded.clone();
+    for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
+        if let Some(value) = converted.get(path.top()) {
+            properties[path.top()] = value.clone();
+        }
+    }
+    Cow::Owned(properties)
+}
+
+/// Makes a value differ from any value in a template. Its create-only parts stay, because nobody can have changed them, and a
+/// change of them would replace the resource.
+fn set_apart(value: &mut Value) {
+    match value {
+        Value::Object(members) => drop(members.insert("changedByHand".to_owned(), json!(true))),
+        Value::Array(items) => items.push(json!({})),
+        other => *other = json!({ "changedByHand": true }),
+    }
+}
+
+/// Returns the properties that get another secret although their stored forms do not differ. A [`MASK`] may stand for the secret of
+/// another resource (requirement S18), and a dynamic reference may take the place of a text that only looks
+/// like it (requirement S15).
+fn other_secrets(before: &Node, desired: &Node) -> Vec<String> {
+    let (Node::Map(before), Node::Map(desired)) = (before, desired) else { return Vec::new() };
+    let changed = desired.iter().filter(|(key, item)| has_other_secret(before.get(*key), item));
+    changed.map(|(key, _)| key.clone()).collect()
+}
+
+fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
+    match (before, desired) {
+        (Some(text), Node::Text(_)) if text.as_plain().is_some_and(|plain| plain.contains("{{resolve:")) => {
+            !desired.secrets().is_empty()
+        }
+        (Some(Node::Text(before)), Node::Text(desired)) => {
+            // A mask without a note comes from another tool. Nobody can tell which secret it was, so it
+            // is taken to be the same.
+            before.secrets().zip(desired.secrets()).any(|(known, secret)| {
+                known.minted.is_some() && secret.minted.is_some() && known.minted != secret.minted
+            })
+        }
+        (Some(Node::List(before)), Node::List(desired)) => {
+            desired.iter().enumerate().any(|(index, item)| has_other_secret(before.get(index), item))
+        }
+        (Some(Node::Map(before)), Node::Map(desired)) => {
+            desired.iter().any(|(key, item)| has_other_secret(before.get(key), item))
+        }
+        _ => false,
+    }
+}
+
+/// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
+///
+/// Whole properties are set with `add`, which also replaces. Write-only properties are sent again whatever
+/// has changed, because the model that the patch is applied to does not contain them (requirement P5). For the same
+/// reason, a write-only property that is gone is not removed. One that AWS would keep is [`reset`].
+pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value> {
+    let changed = changed(&schema.type_name, before, desired);
+    if changed.is_empty() {
+        return Vec::new();
+    }
+
+    let nothing = Map::new();
+    let wanted = desired.as_object().unwrap_or(&nothing);
+    let mut operations = Vec::new();
+    for (name, value) in wanted {
+        if changed.contains(name) || is_sent_with_every_patch(schema, name, desired) {
+            let value = updatable(schema, name, value);
+            operations.push(json!({ "op": "add", "path": pointer(name), "value": value }));
+        }
+    }
+
+    let defaults = fixed_defaults(&schema.type_name, desired);
+    for removed in changed.iter().filter(|name| !wanted.contains_key(*name)) {
+        let fixed_default = defaults.get(removed).cloned().map(Reset::To);
+        if let Some(Reset::To(default)) = fixed_default.or_else(|| reset(&schema.type_name, removed, desired))
+        {
+            operations.push(json!({ "op": "add", "path": pointer(removed), "value": default }));
+        } else if !schema.is_write_only(&PropertyPath::new([removed.as_str()])) {
+            operations.push(json!({ "op": "remove", "path": pointer(removed) }));
+        }
+    }
+
+    send_whole_definition(&schema.type_name, wanted, &mut operations);
+    operations
+}
+
+/// Whether a property has a write-only value that the live model lacks, and that is safe to send again.
+fn is_sent_with_every_patch(schema: &TypeSchema, name: &str, desired: &Value) -> bool {
+    let has_write_only_value = schema
+        .write_only_paths()
+        .iter()
+        .filter(|path| path.top() == name)
+        .any(|path| path.first(desired).is_some() && !is_within_create_only(schema, path));
+    if !has_write_only_value {
+        return false;
+    }
+
+    let is_exempt = facts(&schema.type_name).not_sent_again.contains(&name);
+    !is_exempt && is_harmless_to_repeat(schema, name)
+}
+
+fn is_harmless_to_repeat(schema: &TypeSchema, name: &str) -> bool {
+    !is_within_create_only(schema, &PropertyPath::new([name])) && !does_harm_again(schema, name)
+}
+
+fn is_within_create_only(schema: &TypeSchema, path: &PropertyPath) -> bool {
+    schema.create_only.iter().any(|create_only| create_only.covers(path))
+}
+
+/// Returns the properties that are removed, and that no [`patch`] resets.
+pub(crate) fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    let removed =
+        changed(&schema.type_name, before, desired).into_iter().filter(|name| desired.get(name).is_none());
+    let never_reset = removed.filter(|name| reset(&schema.type_name, name, desired) == Some(Reset::Never));
+
+    removed_write_only(schema, before, desired).iter().map(ToString::to_string).chain(never_reset).collect()
+}
+
+/// Returns the write-only properties among those [that AWS keeps](kept_by_aws).
+pub(super) fn removed_write_only<'s>(
+    schema: &'s TypeSchema,
+    before: &Value,
+    desired: &Value,
+) -> Vec<&'s PropertyPath> {
+    let set_before = schema.write_only.iter().filter(|path| path.first(before).is_some());
+    set_before.filter(|path| is_left_behind(schema, path, desired)).collect()
+}
+
+/// Whether AWS keeps the earlier value of a write-only property that the template no longer has.
+fn is_left_behind(schema: &TypeSchema, path: &PropertyPath, desired: &Value) -> bool {
+    let type_name = &schema.type_name;
+    let property = path.top();
+
+    // Another part of the property may take its place, as `Code.S3Key` does for `Code.ZipFile`.
+    let is_still_set =
+        schema.write_only.iter().any(|other| other.top() == property && other.first(desired).is_some());
+    if is_still_set {
+        return false;
+    }
+
+    // Each form of a definition replaces the others.
+    let is_definition = facts(type_name).definition.is_some_and(|(prefix, _)| property.starts_with(prefix));
+    if is_definition || is_instruction(type_name, property) {
+        return false;
+    }
+
+    // A part goes with the property or the list item that contains it.
+    if path.segments().len() > 1 {
+        let is_in_list = path.segments().iter().any(|segment| segment == "*");
+        if is_in_list || desired.get(property).is_none() {
+            return false;
+        }
+    }
+
+    reset(type_name, property, desired).is_none()
+}
+
+/// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
+/// applies a patch lacks them, so AWS would take them for a change that needs a new resource.
+pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
+    let mut property = json!({ name: value });
+    for fixed in
+        schema.create_only.iter().filter(|fixed| fixed.segments().len() > 1 && schema.is_write_only(fixed))
+    {
+        fixed.remove(&mut property);
+    }
+    property.get_mut(name).map_or_else(|| json!({}), Value::take)
+}
+
+/// Sends a definition in the form that the template has, instead of the text in the model of AWS.
+fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
+    let Some((prefix, as_text)) = facts(type_name).definition else { return };
+
+    let names: Vec<String> = operations.iter().filter_map(patched).collect();
+    let changes_definition = names.iter().any(|name| name.starts_with(prefix));
+    let changes_text = names.iter().any(|name| name == as_text);
+    if !changes_definition || changes_text {
+        return;
+    }
+
+    operations.push(match wanted.get(as_text) {
+        Some(text) => json!({ "op": "add", "path": pointer(as_text), "value": text }),
+        None => json!({ "op": "remove", "path": pointer(as_text) }),
+    });
+}
+
+/// Whether a patch can only be [completed](complete_patch) with the model that AWS has.
+pub fn depends_on_model(schema: &TypeSchema, patch: &[Value]) -> bool {
+    let names: Vec<String> = patch.iter().filter_map(patched).collect();
+    let is_patched = |path: &PropertyPath| names.iter().any(|name| name == path.top());
+    let is_required = |path: &PropertyPath| schema.required.iter().any(|name| name == path.top());
+
+    patch.iter().any(|operation| operation["op"] == "remove")
+        || schema.create_only.iter().any(is_patched)
+        || schema.write_only.iter().any(|path| is_required(path) && !is_patched(path))
+}
+
+/// Makes a patch applicable to the `live` model (requirements P21 and P24).
+pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
+    // Somebody may have removed a property by hand, or a failed update has never set it.
+    patch.retain(|operation| {
+        operation["op"] != "remove" || patched(operation).is_some_and(|name| live.get(&name).is_some())
+    });
+    if patch.is_empty() {
+        return;
+    }
+
+    // A value without the create-only parts that AWS has added would change them.
+    for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
+        let name = patched(operation).unwrap_or_default();
+        let mut property = json!({ &name: operation["value"].take() });
+        for fixed in schema.create_only.iter().filter(|fixed| fixed.top() == name) {
+            keep(fixed, live, &mut property);
+        }
+        operation["value"] = property[&name].take();
+    }
+
+    for name in &schema.required {
+        let is_missing =
+            live.get(name).is_none() && patch.iter().filter_map(patched).all(|sent| sent != *name);
+        if is_missing
+            && is_harmless_to_repeat(schema, name)
+            && let Some(value) = desired.get(name)
+        {
+            patch
+                .push(json!({ "op": "add", "path": pointer(name), "value": updatable(schema, name, value) }));
+        }
+    }
+}
+
+/// The lists of a type to which other resources add items, such as the policies of a role. Cloud Control sets them as a whole.
+pub(crate) fn shared_lists(type_name: &ResourceType) -> &'static [&'static str] {
+    facts(type_name).shared_lists
+}
+
+/// Whether a patch changes a list to which other resources may have added items.
+pub(crate) fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> bool {
+    let is_shared = |name: String| shared_lists(type_name).contains(&name.as_str());
+    patch.iter().filter_map(patched).any(is_shared)
+}
+
+/// Keeps in a patch what other resources have added to lists: the items of the `live` model that were not
+/// deployed with this resource. A failed update may have deployed some, too. Items that were added by hand go once
+/// a drift check has put them on record.
+///
+/// # Errors
+/// Fails if they contain a secret, whose text the model does not have.
+pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Value]) -> Result<()> {
+    let type_name = state.type_name();
+
+    for operation in patch {
+        let Some(name) = patched(operation) else { continue };
+        if !shared_lists(type_name).contains(&name.as_str()) {
+            continue;
+        }
+
+        let mut wanted = items_of(&operation["value"]).to_vec();
+        let own = own_items(state, &name, &wanted);
+        let mut others = items_of(&live[&name]).to_vec();
+        others.retain(|item| !own.iter().any(|known| is_same_item(type_name, item, known)));
+
+        if live[&name] == MASK || others.iter().any(|item| item.to_string().contains(MASK)) {
+            let message =
+                format!("other resources have put a secret into `{name}`, which an update would lose");
+            return Err(Error::new(Code::ProvisioningFailed, message)
+                .hint("refer to secrets by their ARNs in policies, not by their values"));
+        }
+
+        if !others.is_empty() {
+            wanted.extend(others);
+            *operation = json!({ "op": "add", "path": pointer(&name), "value": wanted });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the items of a shared list that the resource itself has deployed, has tried to deploy, or wants now.
+fn own_items(state: &ResourceState, list: &str, wanted: &[Value]) -> Vec<Value> {
+    let mut items = items_of(&state.properties()[list]).to_vec();
+    for (property, attempted) in state.attempted() {
+        if property == list {
+            items.extend_from_slice(items_of(attempted));
+        }
+    }
+
+    // The first outbound rules of a template take the place of the default rules.
+    let are_outbound_rules = facts(state.type_name()).has_traffic_rules() && list == services::EGRESS;
+    if are_outbound_rules && items.is_empty() && !wanted.is_empty() {
+        items.extend(services::rules_of_new_group());
+    }
+
+    items.extend_from_slice(wanted);
+    items
+}
+
+fn items_of(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
+    match one.get("PolicyName") {
+        Some(name) => other.get("PolicyName") == Some(name),
+        None if facts(type_name).has_traffic_rules() => services::is_same_rule(one, other),
+        None => one == other,
+    }
+}
+
+/// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
+pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) -> bool {
+    record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
+        && state.changed_by_hand().any(|changed| changed == name)
+}
+
+/// Copies the value at a path from one model to another that has the object around it, but not the value.
+fn keep(path: &PropertyPath, from: &Value, to: &mut Value) {
+    let Some((last, parents)) = path.segments().split_last() else { return };
+    let Some(value) = path.first(from).filter(|value| **value != json!(MASK)) else { return };
+    let parent = parents.iter().try_fold(to, |parent, name| parent.get_mut(name));
+    if let Some(parent) = parent.and_then(Value::as_object_mut) {
+        parent.entry(last).or_insert_with(|| value.clone());
+    }
+}
+
+pub(crate) fn pointer(key: &str) -> String {
+    format!("/{}", key.replace('~', "~0").replace('/', "~1"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::provider::ProviderKind;
+    use crate::stack_plan::{PropertyChange, RequiredChange, fixed_identity};
+
+    use super::*;
+
+    use crate::schema::lookup;
+    use crate::state::ResourceState;
+
+    fn schema(type_name: &str) -> TypeSchema {
+        lookup(type_name).unwrap().into_owned()
+    }
+
+    fn compare_property(schema: &TypeSchema, before: &Value, desired: &Value) -> RequiredChange {
+        PropertyChange { provider: ProviderKind::CloudControl, schema, before, desired }.required()
+    }
+
+    #[test]
+    fn t7_create_only_is_judged_at_the_exact_path_and_a_removed_key_is_a_change() {
+        let update = |keys: &[&str]| RequiredChange::Update {
+            changed: keys.iter().map(|k| (*k).to_owned()).collect(),
+        };
+        let replace = |keys: &[&str]| RequiredChange::Replace {
+            because: keys.iter().map(|k| (*k).to_owned()).collect(),
+        };
+        let queue = "AWS::SQS::Queue";
+        let table = [
+            (
+                queue,
+                json!({"VisibilityTimeout": 30}),
+                json!({"VisibilityTimeout": "30"}),
+                RequiredChange::Same,
+            ),
+            (
+                queue,
+                json!({"VisibilityTimeout": 30}),
+                json!({"VisibilityTimeout": 31}),
+                update(&["VisibilityTimeout"]),
+            ),
+            (queue, json!({"VisibilityTimeout": 30}), json!({}), update(&["VisibilityTimeout"])),
+            (
+                queue,
+                json!({"RedrivePolicy": {"a": 1, "b": 2}}),
+                json!({"RedrivePolicy": {"a": 1}}),
+                update(&["RedrivePolicy"]),
+            ),
+            (queue, json!({"FifoQueue": false}), json!({"FifoQueue": true}), replace(&["FifoQueue"])),
+            ("AWS::Lambda::Permission", json!({"Action": "a"}), json!({"Action": "b"}), replace(&["Action"])),
+        ];
+        for (type_name, before, desired, expected) in table {
+            assert_eq!(
+                compare_property(&schema(type_name), &before, &desired),
+                expected,
+                "{before} {desired}"
+            );
+        }
+    }
+
+    #[test]
+    fn p5_write_only_properties_are_sent_again_with_add() {
+        let database = schema("AWS::RDS::DBInstance");
+        let password = "{{resolve:ssm-secure:x}}";
+        let before = json!({"MasterUserPassword": password, "DBSnapshotIdentifier": "old", "BackupRetentionPeriod": 1});
+        let desired = json!({"MasterUserPassword": password, "DBSnapshotIdentifier": "old", "BackupRetentionPeriod": 2});
+        let update = [
+            json!({"op": "add", "path": "/MasterUserPassword", "value": password}),
+            json!({"op": "add", "path": "/BackupRetentionPeriod", "value": 2}),
+        ];
+        // A snapshot that is sent again would replace the database.
+        assert_eq!(patch(&database, &before, &desired), update);
+        assert_eq!(completed(&database, &json!({}), &desired, update.to_vec()), update);
+        assert_eq!(patch(&database, &before, &before), [] as [Value; 0]);
+        let gone = json!({"DBSnapshotIdentifier": "old"});
+        assert_eq!(
+            patch(&database, &before, &gone),
+            [json!({"op": "remove", "path": "/BackupRetentionPeriod"})]
+        );
+    }
+
+    #[test]
+    fn an_update_of_a_role_keeps_the_policies_that_other_resources_give_it() {
+        let policy = |name: &str, action: &str| json!({"PolicyName": name, "PolicyDocument": action});
+        let before =
+            json!({"Policies": [policy("own", "a"), policy("gone", "b")], "ManagedPolicyArns": ["arn:own"]});
+        let live = json!({
+            "Policies": [policy("own", "by hand"), policy("gone", "b"), policy("DefaultPolicy", "c")],
+            "ManagedPolicyArns": ["arn:own", "arn:other"],
+        });
+        let mut patch = [
+            json!({"op": "add", "path": "/Policies", "value": [policy("own", "a")]}),
+            json!({"op": "remove", "path": "/ManagedPolicyArns"}),
+            json!({"op": "remove", "path": "/Description"}),
+        ];
+        assert!(
+            changes_shared_list(&"AWS::IAM::Role".into(), &patch)
+                && !changes_shared_list(&"AWS::IAM::Role".into(), &patch[2..])
+        );
+        let mut role = ResourceState::new("AWS::IAM::Role", "r");
+        role.set_properties(before);
+        keep_items_of_others(&role, &live, &mut patch).unwrap();
+        let kept = [
+            json!({"op": "add", "path": "/Policies", "value": [policy("own", "a"), policy("DefaultPolicy", "c")]}),
+            json!({"op": "add", "path": "/ManagedPolicyArns", "value": ["arn:other"]}),
+            json!({"op": "remove", "path": "/Description"}),
+        ];
+        assert_eq!(patch, kept);
+        let masked = json!({"Policies": [policy("Other", "***")]});
+        assert!(keep_items_of_others(&role, &masked, &mut patch).is_err());
+    }
+
+    #[test]
+    fn an_update_leaves_the_value_of_a_secret_alone() {
+        let secret = schema("AWS::SecretsManager::Secret");
+        let of = |length: u32, description: &str| json!({"GenerateSecretString": {"PasswordLength": length}, "Description": description});
+        let description = json!({"op": "add", "path": "/Description", "value": "b"});
+        assert_eq!(patch(&secret, &of(30, "a"), &of(30, "b")), [description]);
+        let length = json!({"op": "add", "path": "/GenerateSecretString", "value": {"PasswordLength": 40}});
+        assert_eq!(patch(&secret, &of(30, "a"), &of(40, "a")), [length]);
+    }
+
+    #[test]
+    fn what_was_changed_by_hand_is_set_again_but_replaces_nothing() {
+        for (type_name, properties, desired, changed) in [
+            (
+                "AWS::SQS::Queue",
+                json!({"VisibilityTimeout": 30, "DelaySeconds": 1}),
+                None,
+                "VisibilityTimeout",
+            ),
+            ("AWS::SQS::Queue", json!({"VisibilityTimeout": 30}), Some(json!({})), "VisibilityTimeout"),
+            ("AWS::SQS::Queue", json!({"Tags": [{"Key": "a", "Value": "b"}]}), None, "Tags"),
+            (
+                "AWS::Route53::HealthCheck",
+                json!({"HealthCheckConfig": {"Type": "HTTPS", "ResourcePath": "/a"}}),
+                None,
+                "HealthCheckConfig",
+            ),
+        ] {
+            let mut state = ResourceState::new(type_name, "id");
+            state.set_properties(properties.clone());
+            state.add_changed_by_hand([changed]);
+            let desired = desired.unwrap_or(properties);
+            let node = Node::from_document(&desired).unwrap();
+            let before = comparable(&state, &node);
+            let update = RequiredChange::Update { changed: vec![changed.to_owned()] };
+            assert_eq!(compare_property(&schema(type_name), &before, &desired), update, "{type_name}");
+            state.clear_deviations();
+            assert_eq!(*comparable(&state, &node), *state.properties());
+        }
+    }
+
+    #[test]
+    fn a_fixed_default_that_was_changed_by_hand_is_sent() {
+        let mut state = ResourceState::new("AWS::Lambda::EventSourceMapping", "id");
+        let desired = json!({ "BatchSize": 5 });
+        state.set_properties(desired.clone());
+        state.add_changed_by_hand(["Enabled"]);
+
+        let before = comparable(&state, &Node::literal(&desired));
+        let enable = json!({"op": "add", "path": "/Enabled", "value": true});
+        assert_eq!(patch(&schema(state.type_name()), &before, &desired), [enable]);
+    }
+
+    #[test]
+    fn what_a_failed_update_may_have_changed_is_set_again() {
+        let mut state = ResourceState::new("AWS::SQS::Queue", "id");
+        state.set_properties(json!({"VisibilityTimeout": 30, "DelaySeconds": 1}));
+        let mut attempted = state.clone();
+        attempted.set_properties(json!({"VisibilityTimeout": 60, "MaximumMessageSize": 1024}));
+        state.note_failed_update(&attempted, "t");
+        for (desired, changed) in [
+            (
+                state.properties().clone(),
+                ["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"].as_slice(),
+            ),
+            (attempted.properties().clone(), &["VisibilityTimeout", "MaximumMessageSize", "DelaySeconds"]),
+            (json!({}), &["VisibilityTimeout", "DelaySeconds", "MaximumMessageSize"]),
+        ] {
+            let before = comparable(&state, &Node::from_document(&desired).unwrap()).into_owned();
+            let changed = changed.iter().map(|name| (*name).to_owned()).collect();
+            let verdict = compare_property(&schema("AWS::SQS::Queue"), &before, &desired);
+            assert_eq!(verdict, RequiredChange::Update { changed });
+        }
+        state.clear_deviations();
+        assert!(!state.may_deviate());
+    }
+
+    #[test]
+    fn a_state_machine_gets_its_definition_in_the_form_of_the_template() {
+        let machine = schema("AWS::StepFunctions::StateMachine");
+        let of = |form: &str, substituted: &str, role: &str| json!({form: "{}", "DefinitionSubstitutions": {"F": substituted}, "RoleArn": role});
+        let paths = |before: &Value, desired: &Value| -> Vec<String> {
+            let name = |operation: &Value| {
+                format!("{} {}", operation["op"].as_str().unwrap(), patched(operation).unwrap())
+            };
+            patch(&machine, before, desired).iter().map(name).collect()
+        };
+        let text = |substituted: &str| of("DefinitionString", substituted, "r");
+        let machine = crate::schema::lookup("AWS::StepFunctions::StateMachine").unwrap();
+        assert_eq!(
+            kept_by_aws(&machine, &of("Definition", "a", "r"), &json!({"DefinitionString": "{}"})),
+            [""; 0]
+        );
+        assert_eq!(paths(&text("a"), &text("b")), ["add DefinitionSubstitutions", "add DefinitionString"]);
+        let whole =
+            ["add Definition", "add DefinitionSubstitutions", "add RoleArn", "remove DefinitionString"];
+        assert_eq!(paths(&of("Definition", "a", "r"), &of("Definition", "a", "s")), whole);
+        let plain = |role: &str| json!({"DefinitionString": "{}", "RoleArn": role});
+        assert_eq!(paths(&plain("r"), &plain("s")), ["add RoleArn"]);
+    }
+
+    #[test]
+    fn a_function_without_snap_start_turns_it_off() {
+        let on = json!({"SnapStart": {"ApplyOn": "PublishedVersions"}});
+        let off = json!({"op": "add", "path": "/SnapStart", "value": {"ApplyOn": "None"}});
+        assert_eq!(patch(&schema("AWS::Lambda::Function"), &on, &json!({})), [off]);
+    }
+
+    #[test]
+    fn an_update_of_a_security_group_keeps_the_rules_of_other_resources() {
+        use crate::stack_plan::live::{compare::Difference, owners::accept_items};
+
+        let rule = |port: u16| json!({"IpProtocol": "tcp", "FromPort": port, "ToPort": port, "CidrIp": "10.0.0.0/8"});
+        let ports = |before: &[u16], live: &[Value], wanted: &[u16], is_by_hand: bool| -> Vec<Value> {
+            let rules = |ports: &[u16]| ports.iter().map(|port| rule(*port)).collect::<Vec<_>>();
+            let mut state = ResourceState::new("AWS::EC2::SecurityGroup", "sg");
+            state.set_properties(json!({"SecurityGroupEgress": rules(before)}));
+            if is_by_hand {
+                let added = Difference {
+                    property: "SecurityGroupEgress".to_owned(),
+                    before: None,
+                    now: Some(rule(25)),
+                };
+                accept_items(&mut state, &json!({"SecurityGroupEgress": rules(&[80, 25])}), &[added]);
+            }
+            let mut patch = [json!({"op": "add", "path": "/SecurityGroupEgress", "value": rules(wanted)})];
+            let live = json!({"SecurityGroupEgress": live});
+            keep_items_of_others(&state, &live, &mut patch).unwrap();
+            patch[0]["value"].as_array().unwrap().iter().map(|rule| rule["FromPort"].clone()).collect()
+        };
+        let mut described = rule(80);
+        described["Description"] = json!("of AWS");
+        described["IpProtocol"] = json!("6");
+        let live = [described, rule(443), rule(25)];
+        assert_eq!(ports(&[80], &live, &[22], false), [22, 443, 25]);
+        // Somebody has added port 25 by hand, and 443 is a resource.
+        assert_eq!(ports(&[80], &live, &[22], true), [22, 443]);
+        // The rule of a group without rules goes with the first one.
+        assert_eq!(ports(&[], &services::rules_of_new_group()[..1], &[22], false), [22]);
+    }
+
+    #[test]
+    fn a_dns_record_with_another_name_is_another_record() {
+        let record =
+            |name: &str, ttl: &str| json!({"HostedZoneId": "Z", "Name": name, "Type": "A", "TTL": ttl});
+        let verdict = |desired: &Value| {
+            compare_property(&schema("AWS::Route53::RecordSet"), &record("a.org", "60"), desired)
+        };
+        assert_eq!(verdict(&record("b.org", "60")), RequiredChange::Replace { because: vec!["Name".into()] });
+        assert_eq!(verdict(&record("a.org", "90")), RequiredChange::Update { changed: vec!["TTL".into()] });
+    }
+
+    #[test]
+    fn the_property_of_an_operation() {
+        for name in ["Name", "a/b", "~", "~1/"] {
+            assert_eq!(patched(&json!({ "path": pointer(name) })).as_deref(), Some(name));
+        }
+        assert_eq!(patched(&json!({})), None);
+    }
+
+    #[test]
+    fn p5_a_nested_write_only_path_brings_its_whole_property() {
+        let schema = TypeSchema::parse_line("Own::Test::Type h=crud w=Auth/Password").unwrap_or_else(|| {
+            let mut schema = schema("AWS::SQS::Queue");
+            schema.write_only = vec![PropertyPath::new(["Auth", "Password"])];
+            schema
+        });
+        let mut schema = schema;
+        schema.write_only = vec![PropertyPath::new(["Auth", "Password"])];
+        let before = json!({"Auth": {"User": "u", "Password": "p"}, "Size": 1});
+        let desired = json!({"Auth": {"User": "u", "Password": "p"}, "Size": 2});
+        assert_eq!(
+            patch(&schema, &before, &desired),
+            [
+                json!({"op": "add", "path": "/Auth", "value": {"User": "u", "Password": "p"}}),
+                json!({"op": "add", "path": "/Size", "value": 2}),
+            ]
+        );
+    }
+
+    #[test]
+    fn p15_code_is_not_sent_again() {
+        let function = schema("AWS::Lambda::Function");
+        let before = json!({"Code": {"S3Bucket": "b", "S3Key": "k"}, "MemorySize": 128});
+        let desired = json!({"Code": {"S3Bucket": "b", "S3Key": "k"}, "MemorySize": 256});
+        assert_eq!(
+            patch(&function, &before, &desired),
+            [json!({"op": "add", "path": "/MemorySize", "value": 256})]
+        );
+    }
+
+    fn completed(schema: &TypeSchema, live: &Value, desired: &Value, mut patch: Vec<Value>) -> Vec<Value> {
+        complete_patch(schema, live, desired, &mut patch);
+        patch
+    }
+
+    #[test]
+    fn p21_a_patch_keeps_fixed_values_and_removes_only_what_is_there() {
+        let check = lookup("AWS::Route53::HealthCheck").unwrap();
+        let before = json!({"HealthCheckConfig": {"ResourcePath": "/a"}, "HealthCheckTags": [1]});
+        let desired = json!({"HealthCheckConfig": {"ResourcePath": "/b"}});
+        let live = json!({"HealthCheckConfig": {"ResourcePath": "/a", "MeasureLatency": false}});
+        let update = patch(&check, &before, &desired);
+        assert!(depends_on_model(&check, &update));
+
+        let value = json!({"ResourcePath": "/b", "MeasureLatency": false});
+        assert_eq!(
+            completed(&check, &live, &desired, update),
+            [json!({"op": "add", "path": "/HealthCheckConfig", "value": value})]
+        );
+    }
+
+    #[test]
+    fn p24_code_is_sent_again_only_if_the_model_lacks_it() {
+        let function = lookup("AWS::Lambda::Function").unwrap();
+        let desired = json!({"Code": {"S3Bucket": "b", "S3Key": "k"}, "MemorySize": 256});
+        let update = vec![json!({"op": "add", "path": "/MemorySize", "value": 256})];
+        assert!(depends_on_model(&function, &update));
+
+        assert_eq!(completed(&function, &json!({"Code": {}}), &desired, update.clone()), update);
+        assert_eq!(completed(&function, &json!({}), &desired, update).len(), 2);
+    }
+
+    #[test]
+    fn s15_a_secret_in_the_place_of_a_text_that_looks_like_it_is_a_change() {
+        let stored = json!({"Key": "{{resolve:secretsmanager:password}}"});
+        let text = Node::literal(&stored);
+        let secret = crate::secrets::placeholders::lift(&stored, None);
+        assert_eq!(other_secrets(&text, &secret), ["Key"]);
+        assert!(other_secrets(&text, &text).is_empty() && other_secrets(&secret, &secret).is_empty());
+    }
+
+    #[test]
+    fn s18_a_secret_of_another_resource_is_a_change_though_both_are_masked() {
+        let minted = |identifier: &str| {
+            let note = json!({"$text": [{"secret": "***", "minted": {"type": "T", "identifier": identifier, "attribute": "A"}}]});
+            Node::from_document(&json!({"Env": {"Variables": {"KEY": note}}, "Other": "x"})).unwrap()
+        };
+        let masked = Node::literal(&json!({"Env": {"Variables": {"KEY": "***"}}, "Other": "y"}));
+        assert_eq!(other_secrets(&minted("a"), &minted("b")), ["Env"]);
+        assert_eq!(other_secrets(&minted("a"), &minted("a")), [""; 0]);
+        assert_eq!(other_secrets(&masked, &minted("b")), [""; 0]);
+        let both = |identifiers: [&str; 2]| {
+            let secrets = identifiers.map(
+                |identifier| json!({"secret": "***", "minted": {"type": "T", "identifier": identifier, "attribute": "A"}}),
+            );
+            Node::from_document(&json!({"Env": {"$text": secrets}})).unwrap()
+        };
+        assert_eq!(other_secrets(&both(["a", "b"]), &both(["a", "b"])), [""; 0]);
+        assert_eq!(other_secrets(&both(["a", "b"]), &both(["b", "a"])), ["Env"]);
+    }
+
+    #[test]
+    fn p11_a_fixed_identity_is_seen() {
+        let rule = |bus: &str| json!({"Name": "nightly", "EventBusName": bus});
+        assert_eq!(fixed_identity(&schema("AWS::Events::Rule"), &rule("a"), &rule("b")), [""; 0]);
+        assert_eq!(fixed_identity(&schema("AWS::Events::Rule"), &rule("a"), &rule("a")), ["Name"]);
+        let table = [
+            (
+                "AWS::SQS::Queue",
+                json!({"QueueName": "q"}),
+                json!({"QueueName": "q", "FifoQueue": true}),
+                vec!["QueueName"],
+            ),
+            ("AWS::SQS::Queue", json!({"QueueName": "q"}), json!({"QueueName": "r"}), vec![]),
+            ("AWS::SQS::Queue", json!({}), json!({"FifoQueue": true}), vec![]),
+            ("AWS::DynamoDB::Table", json!({"TableName": "t"}), json!({"TableName": "t"}), vec!["TableName"]),
+        ];
+        for (type_name, before, desired, expected) in table {
+            assert_eq!(fixed_identity(&schema(type_name), &before, &desired), expected, "{type_name}");
+        }
+    }
+
+    #[test]
+    fn another_spelling_of_an_identity_is_no_change() {
+        for (type_name, before, desired, is_same) in [
+            (
+                "AWS::Route53::RecordSet",
+                json!({"Name": "a.example.com"}),
+                json!({"Name": "A.example.com."}),
+                true,
+            ),
+            (
+                "AWS::Route53::RecordSet",
+                json!({"Name": "a.example.com"}),
+                json!({"Name": "b.example.com."}),
+                false,
+            ),
+            ("AWS::Events::Rule", json!({"EventBusName": "default"}), json!({}), true),
+            ("AWS::Events::Rule", json!({}), json!({"EventBusName": "default"}), true),
+            ("AWS::Events::Rule", json!({}), json!({"EventBusName": "orders"}), false),
+        ] {
+            let mut state = ResourceState::new(type_name, "it");
+            state.set_properties(before);
+            let node = crate::secrets::placeholders::lift(&desired, None);
+            assert_eq!(
+                changed(state.type_name(), &comparable(&state, &node), &desired).is_empty(),
+                is_same,
+                "{desired}"
+            );
+        }
+    }
+}

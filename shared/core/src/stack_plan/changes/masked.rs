@@ -1,0 +1,150 @@
+//! A value that is masked, or was rewritten to a reference, is unknown and not different (requirement S25).
+//!
+//! A plan reads no secrets. It shows such a value as an update, and the apply compares the live forms before it calls anything.
+
+use serde_json::Value;
+
+use crate::json;
+use crate::name::{Account, Region};
+use crate::provider::{Subject, choose};
+use crate::schema;
+use crate::secrets::attribute_store;
+use crate::secrets::chance::is_arn;
+use crate::secrets::pattern::Pattern;
+use crate::state::ResourceState;
+use crate::value::MASK;
+
+/// Returns the JSON pointers of the texts whose stored forms differ, although they may stand for the same value.
+pub(crate) fn undecided_pointers(before: &Value, desired: &Value) -> Vec<String> {
+    let mut pointers = Vec::new();
+    collect_undecided(before, desired, "", &mut pointers);
+    pointers
+}
+
+fn collect_undecided(before: &Value, desired: &Value, pointer: &str, pointers: &mut Vec<String>) {
+    match (before, desired) {
+        (Value::Object(before), Value::Object(desired)) => {
+            for (key, new) in desired {
+                if let Some(old) = before.get(key).filter(|old| *old != new) {
+                    collect_undecided(old, new, &json::member(pointer, key), pointers);
+                }
+            }
+        }
+        (Value::Array(before), Value::Array(desired)) => {
+            for (index, (old, new)) in before.iter().zip(desired).enumerate() {
+                collect_undecided(old, new, &format!("{pointer}/{index}"), pointers);
+            }
+        }
+        _ => {
+            if let (Some(old), Some(new)) = (json::scalar(before), json::scalar(desired))
+                && old != new
+                && may_be_same(&old, &new)
+            {
+                pointers.push(pointer.to_owned());
+            }
+        }
+    }
+}
+
+fn may_be_same(old: &str, new: &str) -> bool {
+    let old_pattern = Pattern::new(old);
+    let new_pattern = Pattern::new(new);
+
+    // Another reference in the place of one is an edit, as it is for CloudFormation.
+    let is_hidden_by_cdkd = |text: &str| text.contains(MASK) || attribute_store::named_in(text).is_some();
+    if old_pattern.gaps() == new_pattern.gaps() && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new) {
+        return false;
+    }
+    old_pattern.overlaps(&new_pattern)
+}
+
+/// Returns the properties on record as they are if the values at these pointers are the desired ones.
+pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Value {
+    let mut assumed = before.clone();
+    for pointer in pointers {
+        if let (Some(old), Some(new)) = (assumed.pointer_mut(pointer), desired.pointer(pointer)) {
+            old.clone_from(new);
+        }
+    }
+    assumed
+}
+
+/// Returns how messages name the values at some pointers.
+pub(crate) fn name_values(pointers: &[String]) -> String {
+    let names: Vec<String> =
+        pointers.iter().map(|pointer| json::segments(pointer).collect::<Vec<_>>().join(".")).collect();
+    names.join(", ")
+}
+
+/// Whether a text has a mask of cdkd. Where AWS hides a value itself, it writes more asterisks.
+pub(crate) fn has_mask(text: &str) -> bool {
+    text.contains(MASK) && !text.contains("****")
+}
+
+/// Returns the masked attributes that AWS can tell again. Earlier versions of cdkd have masked whatever matched any secret of the stack.
+pub fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
+    let type_name = state.type_name();
+    let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
+
+    let mut names = Vec::new();
+    for (name, value) in state.stored_attributes().and_then(Value::as_object).into_iter().flatten() {
+        if json::strings(value).any(has_mask)
+            && !schema::minted_secrets(type_name).contains(&name.as_str())
+            && can_be_read()
+        {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+/// Gives a resource state those of its masked attributes back that cannot have a secret. This needs no plaintexts, so a plan can do it.
+pub fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
+    let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
+    let without_place = |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);
+
+    let mut attributes = state.attributes();
+    for name in readable_masked_attributes(state) {
+        let (Some(masked), Some(value)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
+        let is_visible = |text: &str| {
+            is_arn(text)
+                || state.id().contains(text)
+                || json::strings(masked).any(|known| without_place(known) == without_place(text))
+        };
+        if !has_secrets || !value.is_number() && json::strings(value).all(is_visible) {
+            masked.clone_from(value);
+        }
+    }
+    state.set_attributes(attributes);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn s25_only_values_that_may_be_equal_are_undecided() {
+        let table = [
+            ("arn:kms:us-east-1:key/a", "arn:kms:***:key/a", true),
+            ("arn:kms:{{resolve:secretsmanager:s}}:key/a", "arn:kms:***:key/a", true),
+            ("{{resolve:secretsmanager:s}}ucts", "products", true),
+            ("arn:kms:us-east-1:key/a", "arn:kms:***:key/b", false),
+            ("{{resolve:secretsmanager:s}}", "{{resolve:secretsmanager:t}}", false),
+            ("one", "two", false),
+            ("***", "***", false),
+        ];
+        for (one, other, is_undecided) in table {
+            let [one, other] = [one, other].map(|text| json!({ "A/B": [{ "C": text }] }));
+            for (before, desired) in [(&one, &other), (&other, &one)] {
+                let pointers = undecided_pointers(before, desired);
+                assert_eq!(pointers == ["/A~1B/0/C"], is_undecided, "{before} {desired}");
+                assert_eq!(
+                    &assume_same(before, desired, &pointers),
+                    if is_undecided { desired } else { before }
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Decides whether a [snapshot](super::snapshots) keeps an earlier state on purpose, so that unpublished code never goes live by
+//! itself (requirement P36).
+
+use indexmap::IndexMap;
+
+use super::snapshots::{Capture, CodeChange, has_hashed_id};
+use crate::address::ResourceAddress;
+use crate::stack_plan::identity::names;
+use crate::stack_plan::{Step, is_wanted_in};
+use crate::state::{Record, ResourceState};
+use crate::template::StackTree;
+
+/// The reason why a snapshot is not made anew when its sources change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pin {
+    /// The template has several snapshots of the source, so they are meant to differ.
+    SeveralSnapshots,
+    /// The function has other code than the version.
+    OtherCode,
+    /// The record does not say which code the version has, for example after an adoption.
+    UnknownCode,
+}
+
+impl Pin {
+    /// Returns the warning about a pinned snapshot whose source has changed.
+    pub fn warning(self, snapshot: &ResourceAddress, source: &ResourceAddress) -> String {
+        let reason = match self {
+            Self::SeveralSnapshots => "the template has several of them",
+            Self::OtherCode => "a new one would publish other code",
+            Self::UnknownCode => "cdkd does not know whether a new one would publish other code",
+        };
+        format!(
+            "`{snapshot}` holds an earlier configuration of `{source}`, because {reason}; resources of other stacks \
+             that it refers to cannot be deleted; `--recreate {snapshot}` recreates it"
+        )
+    }
+}
+
+/// What decides about the pins of a stack.
+#[derive(Clone, Copy)]
+pub(crate) struct Pins<'p> {
+    pub tree: &'p StackTree<'p>,
+    /// The dependencies of all resources, as [`StackTree::dependencies`] returns them.
+    pub needs: &'p IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    pub record: &'p Record,
+}
+
+impl Pins<'_> {
+    /// Returns why a snapshot is pinned, if it is. `steps` are those that have yet to change the record.
+    pub fn of(self, address: &ResourceAddress, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
+        if has_hashed_id(address, state.type_name()) {
+            return None;
+        }
+        let capture = Capture::for_snapshot(state, self.needs.get(address)?)?;
+        let (subject_id, subject) = capture.subject(self.record)?;
+        if self.has_other_snapshot(address, state, subject_id, subject) {
+            return Some(Pin::SeveralSnapshots);
+        }
+        match capture.code_change(state, self.record, steps) {
+            CodeChange::Differs => Some(Pin::OtherCode),
+            CodeChange::Unknown => Some(Pin::UnknownCode),
+            CodeChange::Same => None,
+        }
+    }
+
+    /// Whether the templates have another snapshot of the same type for the function, API or state machine `subject`.
+    fn has_other_snapshot(
+        self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+        subject_id: &ResourceAddress,
+        subject: &ResourceState,
+    ) -> bool {
+        self.needs.iter().any(|(other, needs)| {
+            let has_same_type = self
+                .tree
+                .resource(other)
+                .is_some_and(|(_, resource)| resource.type_name == state.type_name());
+            if other == address || !has_same_type || !is_wanted_in(self.tree, other) {
+                return false;
+            }
+            match self.record.view(other) {
+                Some(deployed) => names(deployed.properties(), subject.id()),
+                // A parameter may pass the subject on to a nested stack, and then no dependency names it.
+                None if other.stack() != subject_id.stack() => !self.needs_type(needs, subject),
+                None => needs.iter().any(|need| need == subject_id),
+            }
+        })
+    }
+
+    /// Whether one of these resources has the type of `subject`.
+    fn needs_type(self, needs: &[ResourceAddress], subject: &ResourceState) -> bool {
+        let mut resources = needs.iter().filter_map(|need| self.tree.resource(need));
+        resources.any(|(_, resource)| resource.type_name == subject.type_name())
+    }
+}

@@ -1,0 +1,316 @@
+//! Decides whether a change replaces a resource, whether that is possible, and what happens to the old resource.
+
+use serde_json::Value;
+
+use crate::error::{Code, Error, Result};
+use crate::name::ResourceType;
+use crate::provider::ProviderKind;
+use crate::provider::single_resource_stack::{is_only_a_note, known_name};
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath, TypeSchema, changed, loosely_equal};
+use crate::stack_plan::removal::deletes::{deletion_policy, is_deleting, policy_of};
+use crate::state::ResourceState;
+use crate::template::DeletionPolicy;
+use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
+
+/// What has to be done to bring a resource from its last stored properties to the desired ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequiredChange {
+    Same,
+    /// The resource is updated in place. `changed` are the properties that differ.
+    Update {
+        changed: Vec<String>,
+    },
+    /// A new resource replaces the old one. `because` are the paths that force this.
+    Replace {
+        because: Vec<String>,
+    },
+}
+
+/// The properties of a resource before and after a change. Both are stored forms, so a secret that was rotated behind the same
+/// reference is no change.
+#[derive(Clone, Copy)]
+pub struct PropertyChange<'a> {
+    pub provider: ProviderKind,
+    pub schema: &'a TypeSchema,
+    pub before: &'a Value,
+    pub desired: &'a Value,
+}
+
+impl PropertyChange<'_> {
+    /// Decides by the properties alone. A create-only property counts as changed only if the value at its exact path differs
+    /// (requirement T7).
+    pub fn required(self) -> RequiredChange {
+        let Self { provider, schema, before, desired } = self;
+        let mut changed = changed(&schema.type_name, before, desired);
+        // The resources of a nested stack show what has changed in its template.
+        changed.retain(|name| !provider.is_container() || name != "TemplateURL");
+        if changed.is_empty() {
+            return RequiredChange::Same;
+        }
+
+        // CloudFormation replaces the resource within its stack, because the instances know the name of that stack, or because a
+        // function that a macro has created keeps its name.
+        let keeps_stack = provider.has_own_stack()
+            && (known_name(&schema.type_name, desired).is_some() || desired.get(TRANSFORM).is_some());
+        if keeps_stack || !provider.has_schema() {
+            return RequiredChange::Update { changed };
+        }
+
+        // CloudFormation cannot update a wait condition.
+        if provider.has_own_stack() && schema.type_name == WAIT_CONDITION {
+            return RequiredChange::Replace { because: changed };
+        }
+
+        let mut because: Vec<String> =
+            schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
+        let certain = facts(&schema.type_name).replaced_because.and_then(|find| find(before, desired));
+        because.extend(certain.map(str::to_owned));
+
+        if !because.is_empty() {
+            RequiredChange::Replace { because }
+        } else if schema.provisionable() && !schema.mutable() {
+            RequiredChange::Replace { because: changed }
+        } else {
+            RequiredChange::Update { changed }
+        }
+    }
+
+    /// Decides for a resource on record, whose state may show that an update is needed or impossible.
+    pub(crate) fn required_for(self, state: &ResourceState) -> RequiredChange {
+        let type_name = state.type_name();
+        let properties = state.properties();
+        // What another tool has created gets a single-resource stack only by a replacement.
+        let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
+
+        match self.required() {
+            RequiredChange::Same if state.is_incomplete() || state.is_doubtful() => {
+                RequiredChange::Update { changed: Vec::new() }
+            }
+            RequiredChange::Update { changed } if lacks_stack() => {
+                RequiredChange::Replace { because: changed }
+            }
+            other => other,
+        }
+    }
+
+    /// Whether the change may need a new resource, also if only AWS or a handler can tell.
+    pub(crate) fn may_replace(self, state: &ResourceState) -> bool {
+        match self.required_for(state) {
+            RequiredChange::Same => false,
+            RequiredChange::Replace { .. } => true,
+            RequiredChange::Update { .. } => {
+                self.provider.is_opaque()
+                    || state.is_doubtful()
+                    || self.schema.may_replace(self.before, self.desired)
+            }
+        }
+    }
+
+    /// Like [`Self::required_for`], but also replaces for reasons outside of the properties, and refuses impossible replacements.
+    /// `is_forced` stands for `--recreate`, and `outdated_by` names a resource of which this one is an outdated snapshot.
+    pub(crate) fn plan(
+        self,
+        state: &ResourceState,
+        is_forced: bool,
+        outdated_by: Option<String>,
+    ) -> Result<RequiredChange> {
+        if state.type_name() != self.schema.type_name {
+            crate::stack_plan::nested::check_type(state.type_name(), &self.schema.type_name)?;
+            return Ok(RequiredChange::Replace { because: vec!["Type".to_owned()] });
+        }
+        if !is_forced && let Some(source) = outdated_by {
+            return Ok(RequiredChange::Replace { because: vec![source] });
+        }
+
+        let change = if is_forced {
+            RequiredChange::Replace { because: vec![crate::stack_plan::FORCED.to_owned()] }
+        } else {
+            self.required_for(state)
+        };
+
+        if let RequiredChange::Replace { because } = &change {
+            check_identity(self.schema, state, self.desired, because)?;
+        }
+        Ok(change)
+    }
+}
+
+/// Refuses a replacement whose fixed name does not change (requirement P11).
+pub fn check_identity(
+    schema: &TypeSchema,
+    state: &ResourceState,
+    desired: &Value,
+    because: &[String],
+) -> Result<()> {
+    let fixed = fixed_identity(schema, state.properties(), desired);
+    if fixed.is_empty() {
+        return Ok(());
+    }
+    Err(Error::new(
+        Code::CustomNamedResourceReplacement,
+        format!(
+            "this {} has to be replaced because of {}, but its {} is fixed, so the new one cannot exist beside the old one",
+            schema.type_name,
+            because.join(", "),
+            fixed.join(" and "),
+        ),
+    )
+    .hint(format!("change {} as well, or take it out of the template so that cdkd names the resource", fixed.join(" or ")))
+    .detail("type", &schema.type_name)
+    .detail("because", because.to_vec())
+    .detail("fixed", fixed))
+}
+
+/// Returns the properties with a fixed name or identifier that a replacement would share with the old
+/// resource, so that the two cannot exist at the same time (requirement P11). There are none if the new resource
+/// gets another name, or if the type deletes the old one first.
+pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    if schema.delete_then_create || changes_parent(schema, before, desired) {
+        return Vec::new();
+    }
+
+    let mut identifiers =
+        schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+    if identifiers.any(|path| path.differs(before, desired)) {
+        return Vec::new();
+    }
+
+    if let Some(naming) = &schema.name
+        && keeps_value(&PropertyPath::new([naming.property.as_str()]), before, desired)
+    {
+        return vec![naming.property.clone()];
+    }
+    if schema.primary_identifier.iter().all(|path| keeps_value(path, before, desired)) {
+        return schema.primary_identifier.iter().map(ToString::to_string).collect();
+    }
+    Vec::new()
+}
+
+/// Whether a resource gets another parent, as when a service moves to another cluster. Its name is unique only within the parent.
+fn changes_parent(schema: &TypeSchema, before: &Value, desired: &Value) -> bool {
+    let known_parents = facts(&schema.type_name).name_scope;
+    if known_parents.iter().any(|name| PropertyPath::new([*name]).differs(before, desired)) {
+        return true;
+    }
+
+    let is_identified_by_name_alone =
+        matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
+    if is_identified_by_name_alone {
+        return false;
+    }
+
+    // If the guess is wrong, AWS refuses the create.
+    schema.create_only.iter().any(|path| looks_like_parent(schema, path) && path.differs(before, desired))
+}
+
+fn looks_like_parent(schema: &TypeSchema, path: &PropertyPath) -> bool {
+    let name = path.to_string();
+    let is_reference = ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|ending| name.ends_with(ending));
+    is_reference && schema.required.contains(&name)
+}
+
+/// Whether a property is set before and after a change, and to the same value.
+fn keeps_value(path: &PropertyPath, before: &Value, desired: &Value) -> bool {
+    match (path.first(before), path.first(desired)) {
+        (Some(old), Some(new)) => loosely_equal(old, new),
+        _ => false,
+    }
+}
+
+/// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the
+/// template. Without it, the one on record applies, or else CloudFormation's default.
+///
+/// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
+pub(crate) fn replacement_policy(
+    given: Option<DeletionPolicy>,
+    old: &ResourceState,
+    new_type: &ResourceType,
+) -> DeletionPolicy {
+    if old.type_name() != new_type {
+        return policy_of(old);
+    }
+    deletion_policy(given.or(old.update_replace_policy()), old.type_name(), old.properties())
+}
+
+/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
+/// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
+/// deleted, so AWS may refuse the new one.
+pub(crate) fn is_deleted_first(
+    given: Option<DeletionPolicy>,
+    old: &ResourceState,
+    new_type: &ResourceType,
+) -> bool {
+    old.type_name() == new_type
+        && schema::lookup(new_type).is_some_and(|schema| schema.delete_then_create)
+        && is_deleting(replacement_policy(given, old, new_type), new_type)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn nothing_is_deleted_first_for_a_change_that_its_schema_allows_in_place() {
+        let all = schema::type_names().filter_map(schema::lookup);
+        let deleted_first: Vec<_> = all.filter(|schema| schema.delete_then_create).collect();
+        assert!(deleted_first.iter().any(|schema| schema.type_name == "AWS::Logs::MetricFilter"));
+
+        for schema in deleted_first {
+            let facts = facts(&schema.type_name);
+            assert!(
+                facts.also_create_only.is_empty() && facts.replaced_because.is_none(),
+                "{}",
+                schema.type_name
+            );
+
+            // Without a handler for updates, cdkd replaces a resource for any change.
+            for name in schema.shapes.members().filter(|_| schema.provisionable() && !schema.mutable()) {
+                assert!(schema.is_create_only(&PropertyPath::new([name])), "{} {name}", schema.type_name);
+            }
+        }
+    }
+
+    #[test]
+    fn p23_a_schedule_is_replaced_only_for_another_group() {
+        let schema = schema::lookup("AWS::Scheduler::Schedule").unwrap();
+        let mut state = ResourceState::new(&schema.type_name, "nightly");
+        state.set_properties(json!({ "GroupName": "jobs", "Description": "old" }));
+        let required = |desired: Value| {
+            let provider = ProviderKind::CloudControl;
+            PropertyChange { provider, schema: &schema, before: state.properties(), desired: &desired }
+                .required_for(&state)
+        };
+
+        let described = required(json!({ "GroupName": "jobs", "Description": "new" }));
+        assert_eq!(described, RequiredChange::Update { changed: vec!["Description".to_owned()] });
+        let regrouped = required(json!({ "GroupName": "other", "Description": "old" }));
+        assert_eq!(regrouped, RequiredChange::Replace { because: vec!["GroupName".to_owned()] });
+        assert!(!is_deleted_first(None, &state, &schema.type_name));
+    }
+
+    #[test]
+    fn what_is_only_a_note_can_be_replaced_after_another_tool_has_made_it() {
+        for (type_name, stack, is_replaced) in [
+            ("AWS::AppSync::GraphQLSchema", None, true),
+            ("AWS::AppSync::GraphQLSchema", Some("cdkd-resource-Shop-Schema-1"), false),
+            ("AWS::DocDB::DBCluster", None, false),
+            ("AWS::SQS::Queue", None, false),
+        ] {
+            let mut state = ResourceState::new(type_name, "r");
+            if let Some(stack) = stack {
+                state.set_stack(stack);
+            }
+            let change = PropertyChange {
+                provider: ProviderKind::Custom,
+                schema: &TypeSchema::default(),
+                before: &json!({}),
+                desired: &json!({ "Definition": 1 }),
+            }
+            .required_for(&state);
+            assert_eq!(matches!(change, RequiredChange::Replace { .. }), is_replaced, "{type_name}");
+        }
+    }
+}

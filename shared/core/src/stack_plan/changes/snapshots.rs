@@ -1,0 +1,387 @@
+//! Decides when a Lambda version, an API deployment or a state machine version has to be recreated (requirement P36).
+//!
+//! Such a resource is called a [snapshot](crate::resource_types::Snapshot) here, because it freezes the configuration of other
+//! resources, its sources. It has nothing to do with the snapshot of a database. Its state has a digest of the sources at the time
+//! of its creation, and it is outdated once they have another digest.
+
+use serde_json::Value;
+
+use crate::address::ResourceAddress;
+use crate::digest::Digest;
+use crate::name::ResourceType;
+use crate::resource_types::{Snapshot, snapshot};
+use crate::schedule::reachable;
+use crate::schema::ValueType;
+use crate::stack_plan::identity::names;
+use crate::stack_plan::{Operation, Step};
+use crate::state::{Record, ResourceState};
+
+/// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
+const WITH_LEFTOVERS: &str = "withLeftovers";
+/// Stands in the place of the digest of the code if cdkd has not made the snapshot.
+const UNKNOWN: &str = "unknown";
+/// The length of the hash that CDK appends to the logical id of a snapshot.
+const CDK_HASH: usize = 32;
+/// The same for SAM, which writes one of [`SAM_KINDS`] before it.
+const SAM_HASH: usize = 10;
+const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
+/// It stands in the place of the digest if the snapshot shows what somebody else has made.
+const AS_IMPORTED: &str = "imported";
+/// It stands in the place of the digest if the snapshot has an earlier value of a secret or patched code, which the record
+/// cannot show.
+const WITH_OLD_SECRET: &str = "withOldSecret";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    Current,
+    /// This source may change, but only the deploy will tell.
+    Doubtful(ResourceAddress),
+    /// This source changes, or has changed.
+    Outdated(ResourceAddress),
+}
+
+/// How the code of a function compares with what a version has captured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CodeChange {
+    Same,
+    Differs,
+    Unknown,
+}
+
+/// Whether a type is that of snapshots, and cdkd can tell when their sources change.
+pub(crate) fn has_sources(type_name: &ResourceType) -> bool {
+    snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
+}
+
+/// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to show the
+/// current state of its sources, but the hash misses changes that come through references. Others may be [pinned](super::pins).
+pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
+    let name = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
+    let hash = &address[name.len()..];
+    // Ten decimal digits are more likely to be a date.
+    let is_of_sam = hash.len() == SAM_HASH
+        && SAM_KINDS.iter().any(|kind| name.ends_with(kind))
+        && hash.contains(char::is_alphabetic);
+    has_sources(type_name) && (hash.len() >= CDK_HASH || is_of_sam)
+}
+
+/// Returns the ids of the snapshots on record that show an earlier state of their sources.
+pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
+    let is_outdated = |state: &ResourceState| {
+        let Some(captured) = state.own().source_digest.get() else { return false };
+        let needs = state.dependency_list();
+        let current = Capture::for_snapshot(state, &needs).and_then(|capture| capture.digest(record));
+        current.is_some_and(|current| current != *captured)
+    };
+    record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
+}
+
+/// Returns the snapshots that show these properties of a resource as they are on record.
+pub fn showing(record: &Record, source: &ResourceAddress, properties: &[String]) -> Vec<ResourceAddress> {
+    let mut snapshots = Vec::new();
+    if properties.is_empty() {
+        return snapshots;
+    }
+
+    for (address, state) in record.resource_states() {
+        let needs = state.dependency_list();
+        let Some(capture) = Capture::for_snapshot(state, &needs) else { continue };
+
+        let is_captured = properties.iter().any(|name| !capture.facts.ignored.contains(&name.as_str()));
+        let is_source = capture.sources(record).iter().any(|(other, _)| *other == source);
+        if is_captured && is_source && capture.is_current(state, record) {
+            snapshots.push(address.clone());
+        }
+    }
+    snapshots
+}
+
+/// Returns the function of a Lambda version, if the version shows it as it is on record.
+pub fn published_function<'r>(
+    record: &'r Record,
+    version: &ResourceAddress,
+) -> Option<(&'r ResourceAddress, &'r ResourceState)> {
+    let state = record.view(version)?;
+    snapshot(state.type_name()).filter(|facts| facts.code.is_some())?;
+
+    let needs = state.dependency_list();
+    let capture = Capture::for_snapshot(state, &needs)?;
+    if capture.is_current(state, record) { capture.subject(record) } else { None }
+}
+
+/// Whether a version is meant to have the code that its function has on record. One that somebody else has published may be pinned
+/// to earlier code.
+pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
+    knows_sources(state) || has_hashed_id(address, state.type_name())
+}
+
+/// Returns the state of a snapshot with the note that it has an earlier value of a secret, or code that was patched by hand. The next
+/// deploy then makes it anew.
+pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceState {
+    // Once the digest of the sources is gone, the record no longer tells which code a version has.
+    let needs = state.dependency_list();
+    let completed = Capture::for_snapshot(state, &needs).and_then(|capture| capture.completed(state, record));
+
+    let mut state = completed.unwrap_or_else(|| state.clone());
+    state.change_own(|own| own.source_digest.set(Some(WITH_OLD_SECRET.to_owned())));
+    state
+}
+
+/// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
+pub(crate) fn knows_sources(state: &ResourceState) -> bool {
+    !state.own().source_digest.is_absent() && state.own().code_digest.as_str() != Some(UNKNOWN)
+}
+
+pub(crate) fn has_leftovers(state: &ResourceState) -> bool {
+    state.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
+}
+
+/// A snapshot, with the resources on which its template makes it depend.
+pub(crate) struct Capture<'c> {
+    facts: &'static Snapshot,
+    properties: Value,
+    needs: &'c [ResourceAddress],
+}
+
+impl<'c> Capture<'c> {
+    /// Returns `None` for a resource state whose sources are not known.
+    pub fn for_snapshot(state: &ResourceState, needs: &'c [ResourceAddress]) -> Option<Self> {
+        let facts = snapshot(state.type_name()).filter(|facts| !facts.sources.is_empty())?;
+        Some(Self { facts, properties: state.properties().clone(), needs })
+    }
+
+    /// Whether a resource state is a part of what is captured, as a method is of its API.
+    fn is_part(&self, state: &ResourceState) -> bool {
+        let has_parent = |name: &str| state.properties()[name] == self.properties[name];
+        self.facts.sources.contains(&state.type_name().as_str()) && self.facts.parent.is_some_and(has_parent)
+    }
+
+    /// Returns the resources of a record that are captured.
+    pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r ResourceAddress, &'r ResourceState)> {
+        let needs = reachable(self.needs.iter(), |address: &&ResourceAddress| match record.view(address) {
+            Some(state) if self.facts.has_indirect_parts && self.is_part(state) => {
+                state.depends_on().collect()
+            }
+            _ => Vec::new(),
+        });
+
+        let mut sources = Vec::new();
+        for (address, state) in record.resource_states() {
+            if !self.facts.sources.contains(&state.type_name().as_str()) {
+                continue;
+            }
+
+            let is_subject = names(&self.properties, state.id());
+            let is_needed_part = needs.contains(&address) && self.is_part(state);
+            if is_subject || is_needed_part {
+                sources.push((address, state));
+            }
+        }
+        sources
+    }
+
+    /// Returns the source that the snapshot names: its function, API or state machine.
+    pub fn subject<'r>(&self, record: &'r Record) -> Option<(&'r ResourceAddress, &'r ResourceState)> {
+        self.sources(record).into_iter().find(|(_, state)| names(&self.properties, state.id()))
+    }
+
+    /// Returns those of the properties of a source that are captured.
+    fn captured(&self, mut properties: Value) -> Value {
+        for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
+        {
+            let object = if parent.is_empty() { Some(&mut properties) } else { properties.get_mut(parent) };
+            object.and_then(Value::as_object_mut).map(|members| members.shift_remove(name));
+        }
+        properties.sort_all_objects();
+        properties
+    }
+
+    fn digest(&self, record: &Record) -> Option<String> {
+        let mut texts: Vec<String> = self
+            .sources(record)
+            .iter()
+            .map(|(_, state)| self.captured(state.properties().clone()).to_string())
+            .collect();
+        texts.sort();
+        (!texts.is_empty()).then(|| Digest::of(texts.concat().as_bytes()).to_string())
+    }
+
+    /// Returns the digest of what the snapshot of a resource state shows. If it does not say that, it is taken to show its sources as
+    /// they are on record, also those on which its template no longer makes it depend.
+    fn shown_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
+        state.own().source_digest.get().cloned().or_else(|| {
+            let needs = [self.needs, &state.dependency_list()].concat();
+            Capture::for_snapshot(state, &needs)?.digest(record)
+        })
+    }
+
+    /// Whether the snapshot of a resource state shows its sources as they are on record.
+    fn is_current(&self, state: &ResourceState, record: &Record) -> bool {
+        self.shown_digest(state, record) == self.digest(record)
+    }
+
+    /// Returns the digest of the code that the subject has after some steps, if its type has code.
+    fn code_digest(&self, record: &Record, steps: &[Step]) -> Option<String> {
+        let property = self.facts.code?;
+        let (id, subject) = self.subject(record)?;
+        let step = steps.iter().find(|step| step.id == id);
+        let properties = step.map_or(subject.properties(), |step| &step.desired);
+        let code = self.captured(properties.clone())[property].to_string();
+        Some(Digest::of(code.as_bytes()).to_string())
+    }
+
+    /// Compares the code that the snapshot of a resource state has captured with that of its subject after some steps.
+    pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
+        let Some(planned) = self.code_digest(record, steps) else { return CodeChange::Same };
+        let completed = self.completed(state, record);
+        match completed.as_ref().unwrap_or(state).own().code_digest.as_str() {
+            None | Some(UNKNOWN) => CodeChange::Unknown,
+            Some(captured) if captured == planned => CodeChange::Same,
+            Some(_) => CodeChange::Differs,
+        }
+    }
+
+    /// Returns the resource state with the digests that it lacks, as far as the record still tells them. Returns `None` if there is
+    /// nothing to add.
+    pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
+        let current = self.digest(record)?;
+        let code = match state.own().source_digest.get() {
+            None => UNKNOWN.to_owned(),
+            Some(captured) if *captured == current && state.own().code_digest.is_absent() => {
+                self.code_digest(record, &[])?
+            }
+            Some(_) => return None,
+        };
+        let shown = self.shown_digest(state, record);
+        let mut state = state.clone();
+        state.change_own(|own| {
+            own.source_digest.set(shown);
+            own.code_digest.set(Some(code));
+        });
+        Some(state)
+    }
+
+    /// Returns the source digest for a snapshot that is created now. `is_wanted` says whether the templates have a resource.
+    fn digest_to_record(
+        &self,
+        record: &Record,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) -> Option<String> {
+        if self.has_fresh_import(record) {
+            return Some(AS_IMPORTED.to_owned());
+        }
+        if self.has_parts_to_delete(record, is_wanted) {
+            return Some(WITH_LEFTOVERS.to_owned());
+        }
+        self.digest(record)
+    }
+
+    /// Whether the snapshot would capture a part that the clean-up has yet to delete, such as a removed method of the API.
+    fn has_parts_to_delete(&self, record: &Record, is_wanted: &dyn Fn(&ResourceAddress) -> bool) -> bool {
+        if self.facts.parent.is_none() {
+            return false;
+        }
+        if record.resource_states().any(|(id, state)| self.is_part(state) && !is_wanted(id)) {
+            return true;
+        }
+
+        // A part that has moved to another stack stays in AWS.
+        record.pending_resources().any(|(_, state)| self.is_part(state) && state.destination().is_none())
+    }
+
+    /// Whether a source was imported, and does not have the properties on record yet.
+    fn has_fresh_import(&self, record: &Record) -> bool {
+        self.sources(record)
+            .iter()
+            .any(|(_, state)| state.is_imported() && state.changed_by_hand().next().is_some())
+    }
+
+    /// Notes in a resource state that its snapshot shows the sources as they are now.
+    pub fn note(
+        &self,
+        state: &mut ResourceState,
+        record: &Record,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) {
+        state.change_own(|own| {
+            own.source_digest.set(self.digest_to_record(record, is_wanted));
+            own.code_digest.set(self.code_digest(record, &[]));
+        });
+    }
+
+    /// Whether a snapshot that is made now would differ from that of a resource state.
+    pub fn differs(
+        &self,
+        state: &ResourceState,
+        record: &Record,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) -> bool {
+        let captured = state.own().source_digest.get();
+        captured.is_some() && captured != self.digest_to_record(record, is_wanted).as_ref()
+    }
+
+    /// Says whether the snapshot of a resource state shows its sources after some steps. `record` is the one from which
+    /// these were planned. Returns `None` if it has no source.
+    pub(crate) fn freshness(
+        &self,
+        state: &ResourceState,
+        record: &Record,
+        steps: &[Step],
+    ) -> Option<Freshness> {
+        let sources = self.sources(record);
+        let (first, _) = sources.first()?;
+
+        let mut freshness = Freshness::Current;
+        for step in steps {
+            let is_source = sources.iter().any(|(id, _)| *id == step.id);
+            if !is_source && !self.adds_part(step) {
+                continue;
+            }
+
+            match self.freshness_after(step) {
+                Freshness::Current => {}
+                doubtful @ Freshness::Doubtful(_) => freshness = doubtful,
+                outdated @ Freshness::Outdated(_) => return Some(outdated),
+            }
+        }
+
+        // An earlier deploy may have changed a source without recreating the snapshot.
+        if !self.is_current(state, record) {
+            return Some(Freshness::Outdated((*first).to_owned()));
+        }
+        Some(freshness)
+    }
+
+    /// Whether a step creates a further source, such as a new method of the API.
+    fn adds_part(&self, step: &Step) -> bool {
+        if step.before.is_some() || self.facts.parent.is_none() {
+            return false;
+        }
+        self.needs.contains(&step.id) && self.facts.sources.contains(&step.type_name.as_str())
+    }
+
+    /// Says what the step of one source means for the snapshot.
+    fn freshness_after(&self, step: &Step) -> Freshness {
+        if step.operation == Operation::Note {
+            return Freshness::Current;
+        }
+
+        let is_in_place = matches!(step.operation, Operation::Check | Operation::Update);
+        if !is_in_place || self.changes_captured_properties(step) {
+            return Freshness::Outdated(step.id.clone());
+        }
+
+        if step.operation == Operation::Check || step.may_replace {
+            return Freshness::Doubtful(step.id.clone());
+        }
+        Freshness::Current
+    }
+
+    fn changes_captured_properties(&self, step: &Step) -> bool {
+        let Some(state) = &step.before else { return true };
+
+        let before = self.captured(state.properties().clone());
+        let after = self.captured(step.desired.clone());
+        !ValueType::of_resource(&step.type_name).is_same(&before, &after)
+    }
+}

@@ -1,0 +1,270 @@
+//! Adds the tags of the stack to its resources (requirement T12), and marks by which a resource can be found if the
+//! outcome of its create is unknown.
+
+use serde_json::{Map, Value, json};
+
+use super::diff::is_reverted;
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::schema::{TagShape, TypeSchema, patched};
+use crate::services::MARK;
+use crate::stack_plan::ownership::can_be_marked;
+use crate::state::{Record, ResourceState};
+use crate::value::MASK;
+
+/// Adds the tags of the stack. The resource's own tags take precedence. Types without tags, or with tags
+/// below the top level, stay as they are.
+pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<String, Value>) -> Value {
+    if !tags.is_empty() {
+        merge(schema, &mut properties, tags, false);
+    }
+    properties
+}
+
+/// Adds the marks `cdkd:stack`, `cdkd:logical-id` and `cdkd:token` to the properties of a create.
+///
+/// The marks are not stored, so they never count as a difference. In the id of a resource in a nested stack,
+/// `/` replaces `~`, because not every service accepts `~` in a tag.
+pub fn mark(
+    schema: &TypeSchema,
+    mut properties: Value,
+    stack: &str,
+    address: &ResourceAddress,
+    token: &str,
+) -> Value {
+    let mut marks = Map::new();
+    marks.insert("cdkd:stack".into(), json!(stack));
+    marks.insert("cdkd:logical-id".into(), json!(address.joined_by("/")));
+    marks.insert(MARK.into(), json!(token));
+    if can_be_marked(schema, &properties) {
+        merge(schema, &mut properties, &marks, true);
+    }
+    properties
+}
+
+/// Whether the model of a resource has the mark that the create with this token gave it. A name alone does
+/// not tell whose resource it is.
+pub fn is_marked(schema: &TypeSchema, model: &Value, token: &str) -> bool {
+    tag(schema, model, MARK) == Some(token)
+}
+
+/// Returns the value of a tag in the model of a resource.
+pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m str> {
+    let tags = entries(schema.tagging.as_ref()?.property.first(model)?);
+    let (_, found) = tags.into_iter().find(|(known, _)| *known == key)?;
+    found.get("Value").unwrap_or(found).as_str()
+}
+
+/// Masks a property of a model that may have unknown secrets. Only the tags stay that tell whose resource it is, and the keys that
+/// are `on_record` in the properties of some resource.
+pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_record: &[Value]) -> Value {
+    let has_tags = schema
+        .tagging
+        .as_ref()
+        .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
+    let known: Vec<_> = on_record.iter().flat_map(|properties| entries(&properties[name])).collect();
+    let masked = entries(value).into_iter().map(|(key, tag)| {
+        if key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:") {
+            return (key, tag.clone());
+        }
+        let key = if known.iter().any(|(known, _)| *known == key) { key } else { MASK };
+        (key, if value.is_array() { json!({ "Key": key, "Value": MASK }) } else { json!(MASK) })
+    });
+    match value {
+        Value::Array(_) if has_tags => masked.map(|(_, tag)| tag).collect(),
+        Value::Object(_) if has_tags => masked.collect(),
+        _ => json!(MASK),
+    }
+}
+
+/// Returns the keys of tags, each with its item of a list or its value in an object.
+fn entries(tags: &Value) -> Vec<(&str, &Value)> {
+    let listed = tags.as_array().into_iter().flatten().filter_map(|tag| Some((tag["Key"].as_str()?, tag)));
+    listed.chain(tags.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value))).collect()
+}
+
+/// Whether a patch sets or removes the tags.
+pub(crate) fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
+    let Some(tagging) = &schema.tagging else { return false };
+    patch.iter().filter_map(patched).any(|name| name == tagging.property.top())
+}
+
+/// Keeps in a patch the tags of the `live` model that no template of this resource state has set: the marks, and those
+/// of other tools.
+///
+/// # Errors
+/// Fails if the tags change and one of those is masked as a secret.
+pub fn keep_tags_of_others(
+    schema: &TypeSchema,
+    record: &Record,
+    state: &ResourceState,
+    live: &Value,
+    patch: &mut Vec<Value>,
+) -> Result<()> {
+    let Some(place) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
+    let top = place.top();
+    let Some(position) =
+        patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top))
+    else {
+        return Ok(());
+    };
+
+    let before = state.properties();
+    let mut wanted = json!({ top: patch[position]["value"] });
+    let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
+    let own: Vec<_> = [before, &attempted, &wanted]
+        .into_iter()
+        .filter_map(|model| place.first(model))
+        .flat_map(entries)
+        .collect();
+
+    let found = place.first(live).unwrap_or(&Value::Null);
+    let mut others = entries(found);
+    others.retain(|(key, _)| {
+        own.iter().all(|(known, _)| known != key)
+            && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, state, top))
+    });
+
+    if live[top] == MASK || others.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
+        if wanted[top] == before[top] && !state.may_deviate() {
+            patch.remove(position);
+            return Ok(());
+        }
+        let message = "the tags cannot be changed, because tags that were added outside of the app may contain a \
+            secret, which an update would lose";
+        return Err(Error::new(Code::ProvisioningFailed, message)
+            .hint("keep secrets out of tags; if the resource had a secret that is gone, deploy its other changes first"));
+    }
+    if others.is_empty() {
+        return Ok(());
+    }
+
+    let mut tags = &mut wanted;
+    for segment in place.segments() {
+        if !(tags.is_object() || tags.is_null()) {
+            return Ok(());
+        }
+        tags = &mut tags[segment];
+    }
+
+    let all = entries(tags).into_iter().chain(others);
+    *tags = if found.is_array() {
+        all.map(|(_, tag)| tag.clone()).collect()
+    } else {
+        all.map(|(key, value)| (key, value.clone())).collect()
+    };
+    patch[position] = json!({ "op": "add", "path": format!("/{top}"), "value": wanted[top] });
+    Ok(())
+}
+
+/// Adds the tags that the properties do not have yet. With `all`, either all of them are added or none,
+/// because a resource may have only so many.
+fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, all: bool) {
+    let Some(tagging) = schema.tagging_with(properties) else { return };
+    let [property] = tagging.property.segments() else { return };
+    let Some(properties) = properties.as_object_mut() else { return };
+    let is_map = tagging.shape == TagShape::Map;
+    let has_room = |known: usize| !all || known + tags.len() <= tagging.most;
+    match properties.entry(property.clone()).or_insert_with(|| if is_map { json!({}) } else { json!([]) }) {
+        Value::Object(known) if is_map && has_room(known.len()) => {
+            for (key, value) in tags {
+                known.entry(key.clone()).or_insert_with(|| value.clone());
+            }
+        }
+        Value::Array(known) if !is_map && has_room(known.len()) => {
+            for (key, value) in tags {
+                if known.iter().any(|tag| tag["Key"] == json!(key)) {
+                    continue;
+                }
+                let mut tag = json!({ "Key": key, "Value": value });
+                if tagging.shape == TagShape::PropagatingList {
+                    tag["PropagateAtLaunch"] = json!(true);
+                }
+                known.push(tag);
+            }
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::lookup;
+
+    fn stack_tags() -> Map<String, Value> {
+        let Value::Object(tags) = json!({"team": "web", "stage": "dev"}) else { return Map::new() };
+        tags
+    }
+
+    #[test]
+    fn t12_stack_tags_lie_below_a_resources_own() {
+        let table = [
+            (
+                "AWS::SQS::Queue",
+                json!({"Tags": [{"Key": "team", "Value": "own"}]}),
+                json!({"Tags": [{"Key": "team", "Value": "own"}, {"Key": "stage", "Value": "dev"}]}),
+            ),
+            ("AWS::SSM::Parameter", json!({}), json!({"Tags": {"team": "web", "stage": "dev"}})),
+            (
+                "AWS::AutoScaling::AutoScalingGroup",
+                json!({"Tags": [{"Key": "team", "Value": "own", "PropagateAtLaunch": false}]}),
+                json!({"Tags": [
+                    {"Key": "team", "Value": "own", "PropagateAtLaunch": false},
+                    {"Key": "stage", "Value": "dev", "PropagateAtLaunch": true},
+                ]}),
+            ),
+            ("AWS::IAM::RolePolicy", json!({"PolicyName": "p"}), json!({"PolicyName": "p"})),
+        ];
+        for (type_name, properties, expected) in table {
+            let schema = lookup(type_name).unwrap();
+            assert_eq!(with_stack_tags(&schema, properties, &stack_tags()), expected, "{type_name}");
+        }
+    }
+
+    #[test]
+    fn marks_come_on_top_or_not_at_all() {
+        let schema = lookup("AWS::SQS::Queue").unwrap();
+        let marked = mark(&schema, json!({}), "Web", &"Queue".into(), "t");
+        assert!(is_marked(&schema, &marked, "t") && !is_marked(&schema, &marked, "other"));
+        assert!(!is_marked(&schema, &json!({}), "t"));
+        let keys: Vec<_> = marked["Tags"].as_array().unwrap().iter().map(|tag| tag["Key"].clone()).collect();
+        assert_eq!(keys, ["cdkd:stack", "cdkd:logical-id", "cdkd:token"]);
+        let full: Vec<Value> = (0..49).map(|n| json!({"Key": n.to_string(), "Value": "v"})).collect();
+        let unmarked = mark(&schema, json!({ "Tags": full }), "Web", &"Queue".into(), "t");
+        assert_eq!(unmarked["Tags"].as_array().unwrap().len(), 49);
+        // The first type allows no colon in a key, and the second only ten tags.
+        for (type_name, own) in [("AWS::SSO::Application", &full[..0]), ("AWS::Glue::Schema", &full[..8])] {
+            let properties = json!({ "Tags": own });
+            assert_eq!(
+                mark(&lookup(type_name).unwrap(), properties.clone(), "Web", &"R".into(), "t"),
+                properties
+            );
+        }
+    }
+
+    #[test]
+    fn a_version_of_a_model_package_gets_no_tags() {
+        let schema = lookup("AWS::SageMaker::ModelPackage").unwrap();
+        let version = json!({ "ModelPackageGroupName": "models" });
+        assert_eq!(with_stack_tags(&schema, version.clone(), &stack_tags()), version);
+        assert_eq!(mark(&schema, version.clone(), "Web", &"R".into(), "t"), version);
+    }
+
+    #[test]
+    fn a_masked_model_still_tells_whose_resource_it_is() {
+        for (type_name, tags) in [
+            ("AWS::SSM::Parameter", json!({ "cdkd:token": "mark", "note": "hunter2" })),
+            (
+                "AWS::SQS::Queue",
+                json!([{ "Key": "cdkd:token", "Value": "mark" }, { "Key": "hunter2", "Value": "" }]),
+            ),
+        ] {
+            let schema = crate::schema::lookup(type_name).unwrap();
+            let model = json!({ "Tags": masked_but_for_marks(&schema, "Tags", &tags, &[]) });
+            assert_eq!(tag(&schema, &model, "cdkd:token"), Some("mark"));
+            assert!(!model.to_string().contains("hunter2") && model.to_string().contains(MASK));
+            assert_eq!(masked_but_for_marks(&schema, "Other", &tags, &[]), MASK);
+        }
+    }
+}

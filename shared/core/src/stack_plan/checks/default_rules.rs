@@ -1,0 +1,54 @@
+//! Warns where a security group does not end up with the outbound rules that its template suggests.
+
+use serde_json::Value;
+
+use crate::resource_types::{Grant, facts};
+use crate::services::{EGRESS, matches_no_traffic, outbound_rules};
+use crate::stack_plan::{Operation, Step};
+use crate::state::Record;
+
+/// Returns a warning for each group that loses the last outbound rule of its template. `goes_back` says that the run is a rollback.
+pub(crate) fn warnings(applies: &[Step], record: &Record, goes_back: bool) -> Vec<String> {
+    let mut warnings = Vec::new();
+
+    for step in applies.iter().filter(|step| loses_last_rule(step)) {
+        let id = &step.id;
+        let had_default_rule =
+            step.before.as_ref().is_some_and(|state| state.found_values().contains_key(EGRESS));
+
+        if goes_back && had_default_rule {
+            warnings.push(format!("`{id}` gets its default rule back, which allows all outbound traffic"));
+        } else if !has_separate_rule(step, applies, record) {
+            warnings.push(format!(
+                "`{id}` loses its last outbound rule, and gets the default rule back only if a failed deploy just \
+                 removed it; to allow all outbound traffic, add that rule to the app"
+            ));
+        }
+    }
+    warnings
+}
+
+fn loses_last_rule(step: &Step) -> bool {
+    let Some(before) = &step.before else { return false };
+    let is_group = facts(&step.type_name).has_traffic_rules();
+
+    is_group
+        && step.operation == Operation::Update
+        && lets_traffic_out(before.properties())
+        && outbound_rules(&step.desired).is_empty()
+}
+
+fn lets_traffic_out(group: &Value) -> bool {
+    outbound_rules(group).iter().any(|rule| !matches_no_traffic(rule))
+}
+
+/// Whether an outbound rule of the group is a resource of its own. A new group would then lose its default rule too.
+fn has_separate_rule(group: &Step, applies: &[Step], record: &Record) -> bool {
+    let recorded = record.resource_states().map(|(_, state)| (state.type_name(), state.properties()));
+    let planned = applies.iter().map(|step| (&step.type_name, &step.desired));
+
+    recorded.chain(planned).any(|(type_name, rule)| {
+        let is_of_group = group.identifier.as_ref().is_some_and(|id| rule["GroupId"] == id.as_str());
+        is_of_group && matches!(facts(type_name).grant, Some(Grant::Egress))
+    })
+}

@@ -1,0 +1,224 @@
+//! Refuses resources that no provider can create or change, before anything is touched.
+
+use std::collections::BTreeMap;
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::{RecordKey, ResourceType};
+use crate::next_command::NextCommand;
+use crate::provider::schema_of;
+use crate::provider::single_resource_stack::{is_made_by_cloudformation, is_needed, known_name};
+use crate::resource_types::facts;
+use crate::schema::properties::{Mistake, mistakes};
+use crate::schema::{self, TypeSchema};
+use crate::services::{self, deletes};
+use crate::stack_plan::{Operation, is_wanted};
+use crate::state::ResourceState;
+use crate::template::Template;
+use crate::template::cloudformation_only::{self, ATTRIBUTES};
+use crate::value::{Node, Secret};
+
+/// Refuses resources whose type cannot be provisioned. A resource with a false condition may have any type. Returns the types that
+/// only the registry of the account may know, each with the place of a resource.
+///
+/// # Errors
+/// Returns `UnsupportedResourceType` with all of these types and resources at once.
+pub fn check_types(
+    key: &RecordKey,
+    template: &Template,
+    conditions: &IndexMap<String, bool>,
+) -> Result<BTreeMap<ResourceType, TemplateLocation>> {
+    let wanted =
+        template.resources.iter().filter(|(logical_id, _)| is_wanted(template, conditions, logical_id));
+
+    let mut supported = BTreeMap::new();
+    let mut errors = Vec::new();
+    for (logical_id, resource) in wanted {
+        if supported.contains_key(&resource.type_name) {
+            continue;
+        }
+        match schema_of(&resource.type_name) {
+            Ok(_) => drop(supported.insert(resource.type_name.clone(), place(key, logical_id))),
+            Err(error) => errors.push(error.place(&place(key, logical_id))),
+        }
+    }
+    Error::all(errors)?;
+
+    supported.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
+    Ok(supported)
+}
+
+/// Refuses properties that are too long for Cloud Control.
+pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()> {
+    // AWS Cloud Control API Reference, `DesiredState` of `CreateResource`, `PatchDocument` of `UpdateResource`.
+    const LONGEST: usize = 262_144;
+    if length <= LONGEST {
+        return Ok(());
+    }
+    let message = format!(
+        "the properties of this {type_name} have {length} characters, and Cloud Control takes at most {LONGEST}"
+    );
+    Err(Error::new(Code::UnsupportedResourceType, message)
+        .hint("keep the long part in a file in S3; for the definition of an API, that is `ApiDefinition.fromAsset`")
+        .detail("type", type_name))
+}
+
+/// Refuses a resource that cdkd splits into parts, if CloudFormation would. No service ever sees it as a whole, so nobody else
+/// would notice a property that belongs to no part, or that there is no part at all.
+pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<()> {
+    let Some(expansion) = facts(type_name).expansion else { return Ok(()) };
+    let error = |mistake: Mistake| match mistake {
+        Mistake::Missing { path } => {
+            Error::new(Code::InvalidTemplate, format!("{type_name} needs the property `{path}`"))
+                .hint("set it")
+        }
+        Mistake::Unknown { path, meant, .. } => {
+            let hint = meant.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean `{name}`?"));
+            Error::new(Code::InvalidTemplate, format!("{type_name} has no property `{path}`")).hint(hint)
+        }
+    };
+    Error::all(mistakes(type_name, desired).into_iter().map(error).collect())?;
+
+    if schema::expand(type_name, desired).is_some_and(|parts| !parts.is_empty()) {
+        return Ok(());
+    }
+    let lists: Vec<String> = expansion.targets.iter().map(|(list, _, _)| format!("`{list}`")).collect();
+    let message = format!("this {type_name} applies to nothing: it needs an item in {}", lists.join(" or "));
+    Err(Error::new(Code::InvalidTemplate, message).hint("name its targets, or remove it"))
+}
+
+/// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
+pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
+    let Node::Map(properties) = desired else { return Ok(()) };
+    let name = schema.name.as_ref().map(|naming| naming.property.as_str());
+    let identifiers = schema.primary_identifier.iter().map(schema::PropertyPath::top);
+    let naming = name
+        .into_iter()
+        .chain(identifiers)
+        .filter(|property| properties.get(*property).is_some_and(|value| !value.secrets().is_empty()));
+    let errors = naming.map(|property| {
+        Error::new(
+            Code::SecretInIdentifier,
+            format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
+        )
+        .hint("give the resource a name without a secret; if the name is a hidden attribute of a custom resource, \
+            change that custom resource in the same deploy")
+        .detail("type", &schema.type_name)
+        .detail("property", property)
+    });
+    let mut errors: Vec<Error> = errors.collect();
+    errors.dedup();
+    Error::all(errors)
+}
+
+/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. `remains` says that an adoption
+/// has left the resource in its CloudFormation stack.
+pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, remains: bool) -> Result<()> {
+    let Node::Map(properties) = desired else { return Ok(()) };
+
+    // Only CloudFormation acts on resource attributes such as `CreationPolicy`.
+    let has_attributes = cloudformation_only::may_have_attributes(type_name)
+        && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
+    let needs_service_api = services::is_only_way(type_name);
+    let stays_in_cloudformation = remains && needs_service_api;
+
+    if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
+        for (property, value) in properties {
+            check_for_cloudformation(type_name, property, value, has_attributes)?;
+        }
+        return Ok(());
+    }
+    if !needs_service_api {
+        return Ok(());
+    }
+
+    if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
+        let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
+        return Err(cannot_set(type_name, &property, "it does not know this property").hint(hint));
+    }
+    if let Some((property, _)) = properties.iter().find(|(_, value)| !value.secrets().is_empty()) {
+        let why = "it contains a secret, which the service would show to everybody who may read the resource";
+        let hint =
+            "name the secret instead of its value, as environment variables of the type `SECRETS_MANAGER` do";
+        return Err(cannot_set(type_name, property, why).hint(hint));
+    }
+    Ok(())
+}
+
+/// Refuses a secret that would stand in a template as plain text. CloudFormation resolves only the dynamic references of its own
+/// account and region, and none in metadata or Base64.
+fn check_for_cloudformation(
+    type_name: &ResourceType,
+    property: &str,
+    value: &Node,
+    has_attributes: bool,
+) -> Result<()> {
+    let is_never_resolved = has_attributes && ["Metadata", "UserData"].contains(&property);
+
+    for secret in value.secrets() {
+        if is_never_resolved || *secret != Secret::own(&secret.token) {
+            let why = "CloudFormation would store the secret in it";
+            let hint = "keep the secret in Secrets Manager in this account and region, and use a dynamic reference to it";
+            return Err(cannot_set(type_name, property, why).hint(hint));
+        }
+    }
+    Ok(())
+}
+
+fn cannot_set(type_name: &ResourceType, property: &str, why: &str) -> Error {
+    let message = format!("cdkd cannot set `{property}` of this {type_name}, because {why}");
+    Error::new(Code::UnsupportedResourceType, message).detail("type", type_name).detail("property", property)
+}
+
+pub(crate) fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {
+    TemplateLocation::stack(key.stack.as_str()).at(logical_id)
+}
+
+/// Refuses what cdkd cannot do with a resource that needs a single-resource stack and has none. The command line tool has made it, or
+/// the template gives it only now an attribute for which it needs one.
+///
+/// # Errors
+/// Returns `UnsupportedResourceType`.
+pub(crate) fn check_missing_stack(
+    key: &RecordKey,
+    address: &ResourceAddress,
+    state: &ResourceState,
+    operation: Operation,
+    desired: &Value,
+) -> Result<()> {
+    let type_name = state.type_name();
+    let stack = state.stack();
+
+    // Instances would send their signals to a stack that does not exist.
+    let has_expected_name = known_name(type_name, desired).is_none_or(|expected| stack == Some(expected));
+    let has_suitable_stack = stack.is_some() && has_expected_name;
+    if has_suitable_stack || !is_needed(type_name, desired) {
+        return Ok(());
+    }
+
+    if !is_made_by_cloudformation(type_name) {
+        // CloudFormation imports a resource without a stack.
+        if operation != Operation::Update || stack.is_none() {
+            return Ok(());
+        }
+        let message = format!(
+            "cdkd cannot add signals or configuration for `cfn-init` to a resource of the type {type_name} that already has a single-resource stack of another name"
+        );
+        let hint = "give the resource another logical id, and another name if it has one";
+        return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
+    }
+
+    let (verb, hint) = match operation {
+        Operation::Update => ("change", "change it with the tool that created it".to_owned()),
+        Operation::Delete if deletes::identifiers(type_name, state.id(), state.properties()).is_none() => {
+            let release = NextCommand::release_resource(key, &address.logical_id());
+            ("delete", format!("let cdkd forget it with {release}, and delete it yourself"))
+        }
+        _ => return Ok(()),
+    };
+    let message = format!("cdkd cannot {verb} a resource of the type {type_name} that another tool created");
+    Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name))
+}

@@ -1,0 +1,66 @@
+//! A revert of drift repeats a revision, and so gets today's values of imports and SSM parameters. It may change only what the check
+//! for drift has shown, and what refers to a resource that is created again.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use super::changes::masked;
+use super::{Operation, Step, take_spelling};
+use crate::preview::Preview;
+use crate::resource_types::holds_data;
+use crate::schema;
+
+/// Returns the properties that a step would change for another reason than drift, if there are any.
+pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
+    let state = step.before.as_ref()?;
+    // CloudFormation creates again what was deleted in a single-resource stack, and its record is altered for that.
+    if !matches!(step.operation, Operation::Update | Operation::Replace) || state.stack().is_some() {
+        return None;
+    }
+
+    let has_failed_update = state.attempted().next().is_some();
+    if has_failed_update || step.operation == Operation::Replace && holds_data(&step.type_name) {
+        return Some(step.why.join(", "));
+    }
+
+    let mut deployed = Cow::Borrowed(state.properties());
+    take_spelling(&step.type_name, &mut deployed, || step.desired.clone());
+    let undecided = masked::undecided_pointers(&deployed, &step.desired);
+    let mut deployed = masked::assume_same(&deployed, &step.desired, &undecided);
+    assume_unknowns(&mut deployed, &step.desired);
+
+    // Items that were added by hand are put on record, so that the update removes them.
+    let has_accepted_items =
+        |name: &str| deployed[name].is_array() && state.changed_by_hand().any(|own| own == name);
+    let mut changed = schema::changed(&step.type_name, &deployed, &step.desired);
+    changed.retain(|name| step.why.iter().any(|path| path.starts_with(name)) && !has_accepted_items(name));
+
+    (!changed.is_empty()).then(|| changed.join(", "))
+}
+
+/// Gives the deployed properties each desired value that differs only in unknown parts. Those come from resources that are created again.
+fn assume_unknowns(deployed: &mut Value, desired: &Value) {
+    match (deployed, desired) {
+        (deployed, Value::String(text)) => {
+            // An unknown value may also be a list or a number.
+            let earlier = deployed.as_str().map_or_else(|| deployed.to_string(), str::to_owned);
+            if Preview::parse(text).may_become(&earlier) {
+                deployed.clone_from(desired);
+            }
+        }
+        (Value::Object(deployed), Value::Object(desired)) => {
+            for (name, value) in desired {
+                if let Some(deployed) = deployed.get_mut(name) {
+                    assume_unknowns(deployed, value);
+                }
+            }
+        }
+        (Value::Array(deployed), Value::Array(desired)) => {
+            for (deployed, value) in deployed.iter_mut().zip(desired) {
+                assume_unknowns(deployed, value);
+            }
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,158 @@
+//! Finds the permissions that a plan widens, for the approval of security changes.
+//!
+//! The holders of a policy are the roles, users, groups or resources to which it is attached. A permission is also new if a policy
+//! stays as it is and gets another holder.
+
+mod permission;
+mod resource;
+mod statements;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+pub use self::permission::{Right, RightChange};
+use self::resource::{Models, is_policy};
+pub use self::statements::StatementChange;
+pub(crate) use self::statements::changed_statements;
+use self::statements::{has_denials, list};
+use super::{Operation, Plan, Step};
+use crate::address::ResourceAddress;
+use crate::name::{PhysicalId, ResourceType};
+use crate::resource_types::facts;
+use crate::schema::is_custom;
+use crate::state::Record;
+
+/// Returns each permission that the plan widens.
+///
+/// [`Around`](super::view::Around) explains the other arguments.
+pub(crate) fn widened(
+    plan: &Plan,
+    denying: &BTreeSet<String>,
+    at_worst: &BTreeMap<ResourceAddress, Value>,
+) -> Vec<Right> {
+    let others = Others::from_plan(plan, denying);
+    let of_deleted_holders = managed_policies_of_deleted_holders(plan);
+    let predecessors = predecessors_of_new_policies(plan, at_worst);
+    let superseded: BTreeSet<&ResourceAddress> = predecessors.values().map(|old| &old.id).collect();
+
+    let mut found = Vec::new();
+    for step in plan.steps() {
+        let changes_only_record =
+            matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain);
+        if changes_only_record || superseded.contains(&step.id) {
+            continue;
+        }
+
+        let mut models = Models::for_step(step, at_worst);
+        if is_deleted_with_holder(step, &models, &of_deleted_holders) {
+            continue;
+        }
+        if let Some(old) = predecessors.get(&step.id) {
+            models.before = Models::for_step(old, at_worst).before;
+        }
+
+        for widening in models.widenings(&others) {
+            found.push(widening.right(&step.address));
+        }
+    }
+    found
+}
+
+/// Pairs each new policy with a deleted one that had the same holders, so that a renamed construct shows only what it changes.
+fn predecessors_of_new_policies<'p>(
+    plan: &'p Plan,
+    at_worst: &BTreeMap<ResourceAddress, Value>,
+) -> BTreeMap<&'p ResourceAddress, &'p Step> {
+    let policies = || plan.steps().filter(|step| is_policy(&step.type_name));
+    let mut deleted: Vec<&Step> = policies().filter(|step| step.operation == Operation::Delete).collect();
+
+    let mut predecessors = BTreeMap::new();
+    for step in policies().filter(|step| step.operation == Operation::Create) {
+        let new = Models::for_step(step, at_worst);
+        if let Some(position) = deleted.iter().position(|old| new.succeeds(&Models::for_step(old, at_worst)))
+        {
+            predecessors.insert(&step.id, deleted.remove(position));
+        }
+    }
+    predecessors
+}
+
+fn managed_policies_of_deleted_holders(plan: &Plan) -> Vec<&Value> {
+    let holders = removed_holders(plan, Operation::Delete).filter_map(|step| step.before.as_ref());
+    holders.flat_map(|holder| list(&holder.properties()["ManagedPolicyArns"])).collect()
+}
+
+/// Whether a managed policy is deleted together with an identity that lists it. If another identity loses the policy and stays,
+/// the step of that identity shows it.
+fn is_deleted_with_holder(step: &Step, models: &Models<'_>, of_deleted_holders: &[&Value]) -> bool {
+    if !models.after.is_null() || !models.holders(models.before).is_empty() {
+        return false;
+    }
+
+    let arn = step.identifier.as_ref().map(PhysicalId::as_str);
+    of_deleted_holders.iter().any(|listed| listed.as_str() == arn)
+}
+
+/// Returns the deletes or the replacements after which a possible holder no longer exists in AWS.
+fn removed_holders(plan: &Plan, operation: Operation) -> impl Iterator<Item = &Step> {
+    plan.steps()
+        .filter(move |step| step.operation == operation && can_be_holder(&step.type_name) && !step.retains())
+}
+
+/// Policies, attachments and custom resources may have the physical id of a holder, and must not be taken for it.
+fn can_be_holder(type_name: &ResourceType) -> bool {
+    !is_policy(type_name) && !facts(type_name).is_attachment && !is_custom(type_name)
+}
+
+/// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.
+pub(crate) fn denying(record: &Record) -> impl Iterator<Item = String> {
+    let mut names = Vec::new();
+    for (_, state) in record.resource_states() {
+        if !has_denials(state.properties()) {
+            continue;
+        }
+
+        if is_policy(state.type_name()) {
+            let groups = list(&state.properties()["Groups"]);
+            names.extend(groups.into_iter().filter_map(Value::as_str));
+        }
+        names.push(state.id().as_str());
+    }
+    names.into_iter().map(str::to_owned)
+}
+
+/// What has to be known of the other resources of a stack.
+struct Others<'p> {
+    /// The physical ids of those that the plan deletes.
+    deleted: BTreeSet<&'p str>,
+    /// The physical ids of those that it deletes once they are replaced.
+    replaced: BTreeSet<&'p str>,
+    /// The physical ids of those that deny something.
+    denying: &'p BTreeSet<String>,
+    /// The ids of the roles and instance profiles that the plan shows.
+    roles: Vec<&'p str>,
+}
+
+impl<'p> Others<'p> {
+    fn from_plan(plan: &'p Plan, denying: &'p BTreeSet<String>) -> Self {
+        let mut roles = Vec::new();
+        for step in &plan.applies {
+            if step.desired.get("AssumeRolePolicyDocument").is_some() || step.desired.get("Roles").is_some() {
+                roles.push(step.id.as_str());
+            }
+        }
+
+        let physical_ids = |operation| {
+            removed_holders(plan, operation).filter_map(|step| step.identifier.as_deref()).collect()
+        };
+        Self {
+            deleted: physical_ids(Operation::Delete),
+            replaced: physical_ids(Operation::Replace),
+            denying,
+            roles,
+        }
+    }
+}

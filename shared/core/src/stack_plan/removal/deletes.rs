@@ -1,0 +1,215 @@
+//! Plans the deletes of a deploy or a destroy, and decides which deletion policy applies.
+
+use std::collections::HashSet;
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::companions;
+use super::leftovers::needs_consent;
+use super::losses::has_data_volume;
+use crate::address::{ResourceAddress, StackPath};
+use crate::assembly::forget::forgotten;
+use crate::error::Result;
+use crate::name::{LogicalId, RecordKey, ResourceType};
+use crate::provider::{Subject, choose, schema_of};
+use crate::resource_types::facts;
+use crate::schedule::reachable;
+use crate::schema;
+use crate::services::deletes::takes_snapshot;
+use crate::stack_plan::checks::validation::{check_missing_stack, place};
+use crate::stack_plan::{Operation, Phase, Plan, Step, dependencies_first, is_wanted_in, nested, weights};
+use crate::state::{Record, ResourceState};
+use crate::template::{DeletionPolicy, StackTree};
+
+/// Plans the deletes of resource states that are not `wanted` any more, and all pending deletes. Dependents go first.
+pub fn deletes(
+    key: &RecordKey,
+    record: &Record,
+    wanted: impl Fn(&ResourceAddress) -> bool,
+) -> Result<Vec<Step>> {
+    deletes_but(key, record, wanted, &Retained::default())
+}
+
+/// Like [`deletes`], for what the templates do not have any more. Resources that they list as forgotten stay in AWS.
+pub(crate) fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
+    let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
+    let retained = Retained { listed: &listed, all: false };
+    deletes_but(&tree.stack(&StackPath::ROOT)?.key, record, |id| is_wanted_in(tree, id), &retained)
+}
+
+/// Plans the destroy of a stack, which deletes everything on record except what is retained.
+pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Result<Plan> {
+    let deletes = deletes_but(key, record, |_| false, retained)?;
+    let mut warnings = super::parts::warnings(deletes.iter());
+    warnings.extend(record.warnings_of_unanswered_creates());
+    Ok(Plan { deletes, warnings, ..Plan::new(key) })
+}
+
+/// The resources that a run leaves in AWS, whatever their policies.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Retained<'r> {
+    /// The logical ids of some of them. They may be in nested stacks.
+    pub listed: &'r [LogicalId],
+    /// Whether all stay there.
+    pub all: bool,
+}
+
+/// Like [`deletes`], but leaves resources in AWS.
+pub(crate) fn deletes_but(
+    key: &RecordKey,
+    record: &Record,
+    wanted: impl Fn(&ResourceAddress) -> bool,
+    retained: &Retained<'_>,
+) -> Result<Vec<Step>> {
+    // The key is the id of a step. It differs from the address for a pending delete, because an address can have several.
+    let mut gone: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = IndexMap::new();
+    for (address, state) in record.resource_states() {
+        if !wanted(address) {
+            gone.insert(address.clone(), (address.clone(), state.clone()));
+        }
+    }
+
+    let mut in_use_again = HashSet::new();
+    for (number, pending) in record.pending_deletes().into_iter().enumerate() {
+        let id = pending.address().pending_delete(number);
+
+        // If a resource state has the physical resource again, it is in use (requirements P8, P11).
+        if record.resource_states().any(|(address, state)| pending.is_held_by(address, state)) {
+            in_use_again.insert(id.clone());
+        }
+        gone.insert(id, (pending.address().clone(), pending.state));
+    }
+
+    // A nested stack that stays keeps all that is in it.
+    let is_listed =
+        |address: &ResourceAddress| retained.listed.iter().any(|kept| kept.as_str() == address.logical_id());
+    let is_retained_stack = |stack: ResourceAddress| {
+        gone.get(&stack).is_some_and(|(_, state)| is_listed(&stack) || !is_deleted(state))
+    };
+    let is_kept = |address: &ResourceAddress| {
+        retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
+    };
+
+    // If the dependencies on record form a circle, fewer of them count. If they still do, the stack is deleted in the reverse order of
+    // the record.
+    let mut needs = nested::before_delete(record, &gone, true);
+    if dependencies_first(&needs).is_err() {
+        needs = nested::before_delete(record, &gone, false);
+    }
+    put_custom_leftovers_last(&mut needs, &gone);
+    let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
+    let weights = weights(&needs, &order, |_| 1);
+
+    let mut steps = Vec::new();
+    for id in order.iter().rev() {
+        let Some((address, state)) = gone.get(id) else { continue };
+        let kept = is_kept(address);
+        let policy = if kept { DeletionPolicy::Retain } else { policy_of(state) };
+
+        // A resource that has moved to another stack, or is in use again, only leaves the list of pending deletes.
+        let has_left = id != address && state.destination().is_some();
+        let operation = if in_use_again.contains(id) || has_left && !kept {
+            Operation::Note
+        } else if kept || !is_deleted(state) {
+            Operation::Retain
+        } else {
+            Operation::Delete
+        };
+
+        let type_name = state.type_name();
+        let properties = &Value::Null;
+        schema_of(type_name)
+            .and_then(|_| check_missing_stack(key, address, state, operation, properties))
+            .map_err(|error| error.place(&place(key, address)))?;
+        let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
+
+        let dependents = needs.iter().filter(|(_, list)| list.contains(id));
+        steps.push(Step {
+            id: id.clone(),
+            stack: address.stack().record_key(key).stack.to_string(),
+            address: address.clone(),
+            phase: Phase::CleanUp,
+            operation,
+            type_name: state.type_name().to_owned(),
+            provisioner,
+            identifier: Some(state.id().to_owned()),
+            desired: Value::Null,
+            before: Some(state.clone()),
+            why: Vec::new(),
+            repoints: false,
+            may_replace: false,
+            refuses_replacement: false,
+            restores: None,
+            provider: None,
+            exports: Vec::new(),
+            is_exposed: false,
+            has_empty_successor: false,
+            leaves_behind: None,
+            has_data_volume: has_data_volume(state, record),
+            // Dependents go first.
+            needs: dependents.map(|(other, _)| other.clone()).collect(),
+            weight: weights.get(id).copied().unwrap_or(1),
+            policy: Some(policy),
+        });
+    }
+
+    companions::spare_what_stays(&mut steps);
+    Ok(steps)
+}
+
+/// Lets the leftovers of custom resources wait for the other custom resources. The handler of a leftover may delete what another one has
+/// made since, and the delete of that one would then fail for ever.
+fn put_custom_leftovers_last(
+    needs: &mut IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
+) {
+    let custom = gone.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
+    let (leftovers, others): (Vec<_>, Vec<_>) = custom.partition(|(_, (_, state))| needs_consent(state));
+
+    for (leftover, _) in leftovers {
+        let built_on = reachable([leftover.clone()], |id| needs.get(id).cloned().unwrap_or_default());
+
+        for (other, _) in others.iter().filter(|(other, _)| !built_on.contains(*other)) {
+            needs.entry((*other).clone()).or_default().push(leftover.clone());
+        }
+    }
+}
+
+/// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type
+/// (requirement P12).
+pub(crate) fn deletion_policy(
+    given: Option<DeletionPolicy>,
+    type_name: &ResourceType,
+    properties: &Value,
+) -> DeletionPolicy {
+    let default = || match schema::default_deletion_policy(type_name, properties) {
+        schema::DefaultDeletion::Snapshot => DeletionPolicy::Snapshot,
+        schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
+    };
+    let policy = given.unwrap_or_else(default);
+    let has_none = facts(type_name)
+        .no_snapshot_with
+        .iter()
+        .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
+    if policy == DeletionPolicy::Snapshot && has_none { DeletionPolicy::Delete } else { policy }
+}
+
+/// Returns the deletion policy that applies to a resource state.
+pub(crate) fn policy_of(state: &ResourceState) -> DeletionPolicy {
+    if state.is_unfinished() && state.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
+        // The deploy that creates the resource has failed.
+        return DeletionPolicy::Delete;
+    }
+    deletion_policy(state.deletion_policy(), state.type_name(), state.properties())
+}
+
+/// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (requirement P12).
+pub(crate) fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> bool {
+    policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
+}
+
+/// Whether the policy of a resource state deletes its resource.
+pub(crate) fn is_deleted(state: &ResourceState) -> bool {
+    is_deleting(policy_of(state), state.type_name())
+}

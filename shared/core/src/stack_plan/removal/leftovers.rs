@@ -1,0 +1,388 @@
+//! A leftover is a resource that an earlier deploy was to delete, and that is still on record. It must never block its stack.
+//!
+//! CloudFormation never repeats a delete that was refused. A later deploy of cdkd does so only if that can lose nothing.
+//!
+//! What a leftover was built on stays with it. That does not hold for a custom resource, which is forgotten when its handler leaves.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::companions::works_on;
+use crate::address::ResourceAddress;
+use crate::name::RecordKey;
+use crate::next_command::NextCommand;
+use crate::resource_types::is_stateless;
+use crate::safeguard::Safeguard;
+use crate::schedule::reachable;
+use crate::schema::is_custom;
+use crate::stack_plan::identity;
+use crate::stack_plan::ownership::Remnant;
+use crate::stack_plan::rollback::resources::{Restoration, identity_of};
+use crate::stack_plan::values::provenance::fingerprint;
+use crate::stack_plan::{Operation, Plan, Step};
+use crate::state::{Record, ResourceState};
+use crate::template::DeletionPolicy;
+
+/// The leftovers that a run does not try to delete, because it was asked for something else.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct SparedLeftovers {
+    /// These stay on record for the next deploy.
+    postponed: BTreeSet<String>,
+    /// These leave the record, and stay in AWS.
+    given_up: BTreeSet<String>,
+    /// Leftovers of other stacks hold these. If the run replaces one, it stays on record with all whose deletes wait for it.
+    held: BTreeSet<String>,
+}
+
+impl SparedLeftovers {
+    /// Spares all leftovers among the deletes of a plan, and gives up those with one of the `names`.
+    pub fn all(deletes: &[Step], record: &Record, names: &[String]) -> Self {
+        let deploy = record.deploy().unwrap_or_default();
+        let stuck = stuck(deletes);
+
+        let mut spared = Self::default();
+        for step in deletes.iter().filter(|step| !step.lets_go()) {
+            let Some(state) = &step.before else { continue };
+            if names.iter().any(|name| is_called(&step.address, state, name)) {
+                spared.given_up.insert(key_of(step));
+            } else if step.id != step.address || deploy.has_left_over(&step.id) || stuck.contains(&step.id) {
+                spared.postponed.insert(key_of(step));
+            }
+        }
+        spared
+    }
+
+    /// Spares only the deletes that are [`stuck`].
+    pub fn only_stuck(deletes: &[Step]) -> Self {
+        let mut spared = Self::default();
+        spared.postpone(deletes, &stuck(deletes));
+        spared
+    }
+
+    /// Spares the leftovers that are older than what a rollback undoes, and the deletes that wait for them.
+    pub fn of_rollback(deletes: &[Step], restoration: &Restoration) -> Self {
+        let older = with_waiting(deletes, |_, state| restoration.is_older_leftover(state));
+        let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
+        Self { postponed: steps.map(key_of).collect(), ..Self::default() }
+    }
+
+    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(address, state)))
+    }
+
+    /// Also spares the deletes that [need a consent](needs_consent) and are not among the `allowed` ones, and those that wait for them.
+    pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
+        let deletes = &plan.deletes;
+
+        // A companion that empties a bucket shares the consent for that bucket.
+        let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_remnant(step);
+        let lacks_consent = |step: &Step, state: &ResourceState| {
+            if step.operation != Operation::Delete || !needs_consent(state) {
+                return false;
+            }
+            !is_allowed(step) && !deletes_of_target(state, deletes).any(is_allowed)
+        };
+
+        for step in deletes {
+            if let Some(state) = &step.before
+                && state.is_custom_leftover()
+                && lacks_consent(step, state)
+            {
+                self.add_custom_leftover(plan, step, plan.keeps_handler_of(state, record));
+            }
+        }
+
+        let staying =
+            with_waiting(deletes, |step, state| !state.is_custom_leftover() && lacks_consent(step, state));
+        if staying.is_empty() {
+            return;
+        }
+
+        // A companion also waits as long as the delete of its bucket does.
+        let stays = |step: &Step| staying.contains(&step.id);
+        let spared =
+            with_waiting(deletes, |step, state| stays(step) || deletes_of_target(state, deletes).any(stays));
+        self.postpone(deletes, &spared);
+    }
+
+    /// Spares the leftover of a custom resource, and gives it up if the stack no longer has its handler.
+    fn add_custom_leftover(&mut self, plan: &Plan, leftover: &Step, has_handler: bool) {
+        if !has_handler {
+            self.given_up.insert(key_of(leftover));
+            return;
+        }
+
+        // The leftover is found through the nested stacks around it.
+        let ids = leftover.address.ancestors().chain([leftover.id.clone()]).collect();
+        self.postpone(&plan.deletes, &ids);
+    }
+
+    fn postpone(&mut self, deletes: &[Step], ids: &BTreeSet<ResourceAddress>) {
+        for step in deletes {
+            if step.operation == Operation::Delete && ids.contains(&step.id) {
+                self.postponed.insert(key_of(step));
+            }
+        }
+    }
+
+    /// Also spares the resources with one of the `fingerprints`, and those that wait for them.
+    pub fn add_held(&mut self, plan: &Plan, fingerprints: &BTreeSet<String>) {
+        if fingerprints.is_empty() {
+            return;
+        }
+        let is_held = |state: &ResourceState| fingerprints.contains(&fingerprint(state));
+
+        let spared =
+            with_waiting(&plan.deletes, |step, state| step.operation == Operation::Delete && is_held(state));
+        self.postpone(&plan.deletes, &spared);
+
+        let replaced =
+            plan.applies.iter().filter(|step| step.may_replace || step.operation == Operation::Replace);
+        self.held.extend(replaced.filter(|step| step.before.as_ref().is_some_and(is_held)).map(key_of));
+    }
+
+    /// Whether the resource that a step replaces stays, because a leftover of another stack holds it.
+    pub fn is_held(&self, step: &Step) -> bool {
+        self.held.contains(&key_of(step))
+    }
+
+    /// Takes the postponed deletes out of the steps of a clean-up, and lets the steps retain what is given up.
+    pub fn apply(&self, deletes: &mut Vec<Step>) {
+        if *self == Self::default() {
+            return;
+        }
+
+        let held = with_waiting(deletes, |step, _| step.operation == Operation::Delete && self.is_held(step));
+        let is_postponed = |step: &mut Step| {
+            self.postponed.contains(&key_of(step))
+                || step.operation == Operation::Delete && held.contains(&step.id)
+        };
+
+        let postponed: Vec<ResourceAddress> =
+            deletes.extract_if(.., is_postponed).map(|step| step.id).collect();
+        for step in deletes {
+            step.needs.retain(|need| !postponed.contains(need));
+
+            if self.given_up.contains(&key_of(step)) {
+                step.operation = Operation::Retain;
+                step.policy = Some(DeletionPolicy::Retain);
+            }
+        }
+    }
+}
+
+impl Plan {
+    /// Takes the deletes of some leftovers out of the plan.
+    pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
+        let is_postponed = |step: &&Step| spared.postponed.contains(&key_of(step));
+
+        // A step may take such a resource into use again, and an undo has to know that the run has not created it.
+        let mut revivable = Vec::new();
+        for step in self.deletes.iter().filter(is_postponed).filter(|step| self.may_revive(step)) {
+            revivable.push(Step { operation: Operation::Note, needs: Vec::new(), ..step.clone() });
+        }
+
+        spared.apply(&mut self.deletes);
+        self.deletes.extend(revivable);
+        self.spared_leftovers = spared;
+    }
+
+    /// Whether a delete is that of an earlier resource of a logical id which may get another one in this plan.
+    fn may_revive(&self, delete: &Step) -> bool {
+        let mut steps = self.applies.iter().filter(|step| step.id == delete.address);
+
+        delete.id != delete.address && delete.provisioner.can_import() && steps.any(may_get_other_resource)
+    }
+
+    /// Whether a delete is that of what a failed create has left, and a create of the plan may need its name. No deploy has put such a
+    /// resource to use, and the create cannot succeed while it exists.
+    fn needs_name_of_remnant(&self, delete: &Step) -> bool {
+        let Some(left) = &delete.before else { return false };
+        if delete.id == delete.address || Remnant::of(left).is_none() || is_custom(left.type_name()) {
+            return false;
+        }
+
+        let taken = identity::identities(&delete.address, left);
+        let may_collide = |step: &Step| {
+            let wanted = identity::described(&step.type_name, &step.desired);
+            wanted.iter().any(|wanted| taken.contains(&wanted.identity))
+                || step.type_name == left.type_name() && self.has_unknown_name(&step.id)
+        };
+        self.applies.iter().filter(|step| may_get_other_resource(step)).any(may_collide)
+    }
+
+    /// Whether the handler of a custom resource is still a resource of the stack after the plan, or handles another one of these.
+    pub(crate) fn keeps_handler_of(&self, custom: &ResourceState, record: &Record) -> bool {
+        let Some(handler) = custom.properties()["ServiceToken"].as_str() else { return false };
+        let is_handled = |properties: &Value| properties["ServiceToken"] == handler;
+        let is_removed = |address: &ResourceAddress| self.deletes.iter().any(|step| step.id == address);
+
+        for (address, state) in record.resource_states() {
+            let needs_handler = state.arn() == Some(handler) || is_handled(state.properties());
+            if needs_handler && !state.is_custom_leftover() && !is_removed(address) {
+                return true;
+            }
+        }
+        self.applies.iter().any(|step| is_handled(&step.desired))
+    }
+
+    /// Returns the step that the plan has for an earlier resource.
+    pub(crate) fn delete_of(&self, address: &ResourceAddress, state: &ResourceState) -> Option<&Step> {
+        let is_of_resource =
+            |step: &&Step| step.before.as_ref().is_some_and(|before| before.is_same_resource(state));
+        self.deletes.iter().filter(|step| step.address == address).find(is_of_resource)
+    }
+
+    /// Returns a warning for each leftover that stays or is forgotten because its delete lacks a consent.
+    pub(crate) fn warnings_of_leftovers(&self, spared: &SparedLeftovers) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for step in &self.deletes {
+            let Some(state) = step.before.as_ref().filter(|state| spared.has(&step.address, state)) else {
+                continue;
+            };
+            let left = describe(state.type_name(), state.id(), &step.address);
+
+            if !spared.postponed.contains(&key_of(step)) {
+                warnings.push(format!(
+                    "{left} could not be deleted earlier, and the stack no longer has its handler; cdkd stops \
+                     tracking it, and anything that it created stays in AWS"
+                ));
+            } else if needs_consent(state) {
+                let ways = ways_on(&self.key, &step.address, state);
+                warnings.push(format!(
+                    "{left} could not be deleted earlier, and its delete stays pending: {ways}"
+                ));
+            } else {
+                warnings.push(format!("{left} may be in use by a resource that could not be deleted, so its delete stays pending too"));
+            }
+        }
+
+        for step in self.applies.iter().filter(|step| spared.is_held(step)) {
+            warnings.push(format!(
+                "a resource of another stack that could not be deleted may use `{}`, so the old resource is kept if it is replaced",
+                step.address
+            ));
+        }
+        warnings
+    }
+}
+
+/// Returns the words with which each warning about a leftover begins.
+pub(crate) fn describe(type_name: &str, physical_id: &str, address: &str) -> String {
+    format!("the {type_name} `{physical_id}` of `{address}`")
+}
+
+/// Returns the deletes of the resource on which a companion works. There are none for any other resource.
+fn deletes_of_target<'s>(companion: &ResourceState, deletes: &'s [Step]) -> impl Iterator<Item = &'s Step> {
+    deletes.iter().filter(move |step| step.before.as_ref().is_some_and(|target| works_on(companion, target)))
+}
+
+fn may_get_other_resource(step: &Step) -> bool {
+    step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
+}
+
+/// Whether the delete of a resource was refused, and another try could lose something. The app may still use a bucket by its name,
+/// and a handler may delete what it has created since under the same name.
+pub fn needs_consent(state: &ResourceState) -> bool {
+    state.failed_delete().is_some() && !is_stateless(state.type_name()) && Safeguard::SpareLeftovers.is_on()
+}
+
+/// Says how to get rid of a leftover that [needs a consent](needs_consent).
+pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
+    let release = format!("to leave it in AWS, run {}", release_command(key, state));
+
+    // The delete for a failed create would probably hit what the corrected one has made.
+    if is_custom(state.type_name()) && Remnant::of(state).is_some() {
+        return release;
+    }
+    format!("{release}; to try its delete again, deploy with `--allow-data-loss {}.{address}`", key.stack)
+}
+
+/// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.
+fn key_of(step: &Step) -> String {
+    step.before.as_ref().map(|state| key(&step.address, state)).unwrap_or_default()
+}
+
+fn key(address: &ResourceAddress, state: &ResourceState) -> String {
+    // The resources between which a handler switches all have the mark of the first create.
+    if is_custom(state.type_name()) {
+        return format!("{address} {} {}", identity_of(state), state.id());
+    }
+    format!("{address} {}", identity_of(state))
+}
+
+/// Whether a name is the physical id or the logical id of a resource.
+pub fn is_called(address: &ResourceAddress, state: &ResourceState, name: &str) -> bool {
+    name == state.id() || name == address.logical_id()
+}
+
+/// Returns the ids of the deletes that have failed before, and of those that wait for them.
+pub fn stuck(deletes: &[Step]) -> BTreeSet<ResourceAddress> {
+    with_waiting(deletes, |_, state| state.failed_delete().is_some())
+}
+
+/// Returns the ids of the deletes of some resources, and of those that wait for them.
+fn with_waiting(
+    deletes: &[Step],
+    is_meant: impl Fn(&Step, &ResourceState) -> bool,
+) -> BTreeSet<ResourceAddress> {
+    let meant = deletes.iter().filter(|step| step.before.as_ref().is_some_and(|state| is_meant(step, state)));
+    let waiting_for = |address: &ResourceAddress| {
+        deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
+    };
+    reachable(meant.map(|step| step.id.clone()), waiting_for).into_iter().collect()
+}
+
+/// Returns the command with which a stack gives up a leftover.
+pub(crate) fn release_command(key: &RecordKey, state: &ResourceState) -> NextCommand {
+    NextCommand::release_resource(key, state.id())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::references::testing::{key, record};
+    use crate::stack_plan::deletes;
+
+    const HANDLER: &str = "arn:aws:lambda:us-east-1:123456789012:function:handler";
+
+    /// Returns the deletes of a deploy that wants only some resources, after the delete of `Left` was refused.
+    fn planned(type_name: &str, wanted: &[&str]) -> Vec<String> {
+        let states = json!({
+            "Handler": { "resourceType": "AWS::Lambda::Function", "physicalId": "handler", "attributes": { "Arn": HANDLER } },
+            "Queue": { "resourceType": "AWS::SQS::Queue", "physicalId": "queue" },
+            "Left": {
+                "resourceType": type_name, "physicalId": "left", "properties": { "ServiceToken": HANDLER },
+                "dependencies": ["Handler", "Queue"], "metadata": { "cdkd": { "failedDelete": "a nonce" } },
+            },
+        });
+        let record = record("P", json!({ "resources": states }));
+        let deletes = deletes(&key("P"), &record, |id| wanted.contains(&id.as_str())).unwrap();
+        let mut plan = Plan { deletes, ..Plan::new(&key("P")) };
+
+        let mut spared = SparedLeftovers::default();
+        spared.add_those_without_consent(&plan, &record, &[]);
+        plan.spare(spared);
+
+        let mut steps: Vec<String> =
+            plan.deletes.iter().map(|step| format!("{} {}", step.operation.name(), step.id)).collect();
+        steps.sort();
+        steps
+    }
+
+    #[test]
+    fn a_custom_leftover_holds_nothing_and_is_forgotten_with_its_handler() {
+        assert_eq!(planned("Custom::Hook", &["Handler"]), ["delete Queue"]);
+        assert_eq!(planned("Custom::Hook", &[]), ["delete Handler", "delete Queue", "retain Left"]);
+    }
+
+    #[test]
+    fn a_stateful_leftover_holds_what_it_was_built_on() {
+        assert_eq!(planned("AWS::S3::Bucket", &[]), [""; 0]);
+    }
+}

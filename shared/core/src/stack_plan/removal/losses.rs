@@ -1,0 +1,141 @@
+//! Finds the steps of a plan after which the app may no longer have its data.
+
+use super::companions::on_delete;
+use crate::resource_types::{self, OnDelete, companion, holds_data, holds_data_of_app};
+use crate::schema;
+use crate::stack_plan::changes::rotation::overwrites_secret;
+use crate::stack_plan::identity::names;
+use crate::stack_plan::ownership::Remnant;
+use crate::stack_plan::{Operation, Phase, Step};
+use crate::state::{Record, ResourceState};
+
+/// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it.
+pub(crate) fn loses_data(step: &Step) -> bool {
+    destroys_data(step) || abandons_data(step)
+}
+
+/// Whether a step may retain a stateful resource, while the app gets an empty one in its place.
+pub(crate) fn abandons_data(step: &Step) -> bool {
+    if step.has_empty_successor || step.leaves_behind.is_some() {
+        return true;
+    }
+    let Some(state) = &step.before else { return false };
+
+    let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
+    let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
+    is_stateful && is_replaced && step.retains()
+}
+
+/// Whether a resource on record is an instance with a further disk that is deleted with it.
+pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
+    let stack = record
+        .resource_states()
+        .map(|(_, other)| (other.type_name().as_str(), other.id().as_str(), other.properties()));
+
+    resource_types::has_data_volume(state.type_name(), state.properties(), stack)
+}
+
+/// Whether a step is that of a resource without data, which gives up a stateful resource of another stack for an empty one.
+pub(crate) fn gives_up_store(step: &Step) -> bool {
+    step.has_empty_successor && !holds_data(&step.type_name)
+}
+
+/// Returns the resource with data that a step replaces because the template gives its logical id another type.
+pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
+    let old = step.before.as_ref()?;
+    let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
+    (is_retyped && loses_data(step) && !step.has_empty_successor).then_some(old)
+}
+
+/// Whether a step may delete a stateful resource, or the data in it. That is a loss even with a final snapshot, because the app
+/// does not use the snapshot.
+pub(crate) fn destroys_data(step: &Step) -> bool {
+    let Some(state) = &step.before else { return false };
+
+    if let Some(companion) = companion(&step.type_name) {
+        return match (step.operation, on_delete(state)) {
+            (Operation::Delete, effect) => effect != OnDelete::KeepsData,
+            // A companion that gets another target gives up the old one, also if that was only attempted.
+            (Operation::Update, OnDelete::DeletesData) => {
+                !companion.has_same_target(&state.last_sent().preview(), &step.desired)
+            }
+            _ => false,
+        };
+    }
+    if overwrites_secret(step).is_some() {
+        return true;
+    }
+
+    // The app has never written to a resource that a failed create has left.
+    let is_pending_delete = step.id != step.address;
+    if is_pending_delete && Remnant::of(state).is_some() {
+        return false;
+    }
+
+    let is_stateful = holds_data(state.type_name()) || step.has_data_volume;
+    is_stateful && step.removes() && !step.retains()
+}
+
+/// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
+pub(crate) fn breaks_protection(step: &Step) -> bool {
+    let Some(state) = &step.before else { return false };
+    let is_pending_delete = step.id != step.address;
+    if is_pending_delete || !state.is_protected() {
+        return false;
+    }
+
+    // Any update of a custom resource may turn out to be a replacement, so only its delete counts.
+    if schema::is_custom(&step.type_name) && step.operation != Operation::Delete {
+        return false;
+    }
+
+    // An update without changes only looks for a doubtful resource, and recreates it only if it is gone.
+    if step.operation == Operation::Update && step.why.is_empty() && state.is_doubtful() {
+        return false;
+    }
+
+    step.removes() && !step.retains()
+}
+
+/// Whether a step is an update of which only AWS can tell whether it needs a new resource.
+pub(crate) fn is_left_to_aws(step: &Step) -> bool {
+    let Some(before) = step.before.as_ref() else {
+        return false;
+    };
+    if step.operation != Operation::Update || !step.may_replace {
+        return false;
+    }
+    // A handler has done its work by the time that it tells.
+    if schema::is_custom(&step.type_name) {
+        return false;
+    }
+    step.provisioner.is_opaque()
+        || schema::lookup(&step.type_name)
+            .is_some_and(|schema| schema.may_replace(before.properties(), &step.desired))
+}
+
+/// Whether a resource is a custom resource whose delete may empty another one.
+pub fn deletes_data(state: &ResourceState) -> bool {
+    companion(state.type_name()).is_some() && on_delete(state) != OnDelete::KeepsData
+}
+
+/// Whether a step may destroy the data that a move has just kept. `record` is the one from which the step was planned.
+///
+/// Either the template is from before the move, or a custom resource has stayed behind whose handler may empty the resource.
+pub(crate) fn undoes_move(step: &Step, record: &Record) -> bool {
+    let Some(state) = step.before.as_ref() else {
+        return false;
+    };
+    if step.phase != Phase::CleanUp || step.operation != Operation::Delete {
+        return false;
+    }
+    if !schema::is_custom(state.type_name()) {
+        return step.id == step.address && state.arrival().is_some() && destroys_data(step);
+    }
+    if companion(state.type_name()).is_some() && !destroys_data(step) {
+        return false;
+    }
+    let arrived = record.arrived_resources().filter_map(|id| record.resource(id));
+    let mut moved = arrived.chain(record.departures().into_iter().map(|(left, _)| left.state));
+    moved.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))
+}

@@ -1,0 +1,101 @@
+//! Warns of retained resources that AWS deletes all the same, because they are parts of one that is deleted.
+//!
+//! SAM retains every version of a function, and CDK can retain versions and deployments.
+
+use crate::json::strings;
+use crate::resource_types::is_deleted_with;
+use crate::stack_plan::Step;
+use crate::state::ResourceState;
+
+/// Whether `part` belongs to `whole`. It then names that by its physical id, or by an ARN that ends with the id.
+fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
+    let id = whole.id();
+    is_deleted_with(part.type_name(), whole.type_name())
+        && strings(part.properties()).any(|text| {
+            text.strip_suffix(id.as_str()).is_some_and(|head| head.is_empty() || head.ends_with(':'))
+        })
+}
+
+/// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
+pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
+    let mut retained = Vec::new();
+    let mut deleted = Vec::new();
+    for step in steps.filter(|step| step.removes()) {
+        let Some(state) = &step.before else { continue };
+        if step.retains() {
+            retained.push((step, state));
+        } else {
+            deleted.push((step, state));
+        }
+    }
+
+    let mut pairs = Vec::new();
+    for (step_of_part, part) in retained {
+        if let Some((step_of_whole, _)) = deleted.iter().find(|(_, whole)| is_part_of(part, whole)) {
+            pairs.push((step_of_part, *step_of_whole));
+        }
+    }
+    pairs
+}
+
+pub(crate) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
+    let warning = |(part, whole): (&Step, &Step)| {
+        let condition = if whole.may_replace { ", if that is replaced" } else { "" };
+        format!(
+            "`{}` is retained, but AWS deletes it together with `{}`{condition}",
+            part.address, whole.address
+        )
+    };
+    deleted_with_parent(steps).into_iter().map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::references::testing::{key, record};
+    use crate::stack_plan::{Operation, Retained, destroy};
+
+    #[test]
+    fn the_loss_is_uncertain_if_the_replacement_is() {
+        let states = json!({
+            "It": { "resourceType": "AWS::Lambda::Function", "physicalId": "it" },
+            "Version": {
+                "resourceType": "AWS::Lambda::Version", "physicalId": "it:1", "deletionPolicy": "Retain",
+                "properties": { "FunctionName": "it" },
+            },
+        });
+        let record = record("P", json!({ "resources": states }));
+        let mut steps = destroy(&key("P"), &record, &Retained::default()).unwrap().deletes;
+        let function = steps.iter_mut().find(|step| step.id == "It").unwrap();
+        function.operation = Operation::Update;
+        function.may_replace = true;
+        assert_eq!(
+            super::warnings(steps.iter()),
+            ["`Version` is retained, but AWS deletes it together with `It`, if that is replaced"]
+        );
+    }
+
+    #[test]
+    fn a_retained_version_does_not_outlive_its_function() {
+        let warnings = |policy: &str, function: &str| {
+            let states = json!({
+                "It": { "resourceType": "AWS::Lambda::Function", "physicalId": "it", "deletionPolicy": policy },
+                "Version": {
+                    "resourceType": "AWS::Lambda::Version", "physicalId": "it:1", "deletionPolicy": "Retain",
+                    "properties": { "FunctionName": function },
+                },
+            });
+            destroy(&key("P"), &record("P", json!({ "resources": states })), &Retained::default())
+                .unwrap()
+                .warnings
+        };
+        for function in ["it", "arn:aws:lambda:us-east-1:123456789012:function:it"] {
+            assert_eq!(
+                warnings("Delete", function),
+                ["`Version` is retained, but AWS deletes it together with `It`"]
+            );
+        }
+        assert_eq!([warnings("Retain", "it"), warnings("Delete", "audit")].concat(), [""; 0]);
+    }
+}

@@ -1,0 +1,404 @@
+//! A resource that a stack has retained keeps its name in AWS. If that is a fixed one, no later deploy could create the resource
+//! again, so such a deploy takes it back. The same holds for an attachment, such as the policy of a topic.
+//!
+//! A resource with a generated name is created anew instead. If it holds data, that counts as a loss.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::resources::Earlier;
+use crate::address::ResourceAddress;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
+use crate::preview::{Preview, has_unknown};
+use crate::provider::{Subject, choose};
+use crate::resource_types::{facts, holds_data_of_app};
+use crate::schema::{self, PropertyPath};
+use crate::stack_plan::identity;
+use crate::stack_plan::identity::ResourceIdentity;
+use crate::stack_plan::{Operation, Phase, Plan, Step};
+use crate::state::{Origin, Record, ResourceState};
+use crate::template::DeletionPolicy;
+use crate::text::quoted;
+
+/// The resources that a plan takes back, by their ids.
+pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
+
+/// The resources that a stack has retained, that still exist, and that concern its plan.
+#[derive(Default)]
+pub struct RetainedInAws {
+    /// These have the names that the plan needs.
+    pub to_take_back: RetainedResources,
+    /// These have the data of logical ids for which the plan creates empty resources.
+    pub left_behind: RetainedResources,
+    /// A failed deploy has created these, so they are still on record and empty.
+    pub unused: RetainedResources,
+}
+
+impl RetainedInAws {
+    /// Whether a logical id or a resource is already among those to take back.
+    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        self.to_take_back.iter().any(|(id, taken)| id == address || taken.has_same_id(state))
+    }
+}
+
+/// A step that needs a name which the stack may have retained.
+pub struct WantedName<'p> {
+    step: &'p Step,
+    name: Name,
+}
+
+enum Name {
+    /// The properties with the name, and with the parents within which it is unique.
+    Properties(BTreeSet<String>),
+    /// The attachments that the step creates. Their identities may contain values that are not known yet.
+    Attachments(BTreeSet<ResourceIdentity>),
+}
+
+/// A resource that a stack has retained.
+pub struct Retained<'r> {
+    /// The id that it had in the stack, if the history tells.
+    pub id: Option<&'r ResourceAddress>,
+    pub state: &'r ResourceState,
+}
+
+impl Plan {
+    /// Returns the names that the plan needs for resources which are retained when they leave.
+    pub fn retained_names(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let mut names = self.retained_attachments(record);
+
+        for step in
+            self.applies.iter().filter(|step| makes_new_resource(step) && is_retained_when_it_leaves(step))
+        {
+            let properties = naming_properties(step);
+            // Nothing can have had a name that contains one which this run generates.
+            let is_new =
+                properties.iter().any(|name| self.generates_part_of(&step.desired[name].to_string()));
+            if !properties.is_empty() && !is_new {
+                names.push(WantedName { step, name: Name::Properties(properties) });
+            }
+        }
+        names
+    }
+
+    /// Whether the preview of a name refers to a resource that gets a generated name in this run.
+    fn generates_part_of(&self, preview: &str) -> bool {
+        // The identities of IAM are in lower case.
+        let preview = preview.to_lowercase();
+
+        self.applies.iter().any(|source| {
+            ['`', '.'].iter().any(|end| preview.contains(&format!("`{}{end}", source.id.to_lowercase())))
+                && name_property(source).is_some_and(|name| source.desired[name].is_null())
+        })
+    }
+
+    /// Returns the steps that create a retained attachment. Several may describe the same one, and any of them may come first.
+    fn retained_attachments(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
+
+        let mut retained = BTreeSet::new();
+        for step in creates().filter(|step| is_retained_when_it_leaves(step)) {
+            retained.extend(attachments(&step.type_name, &step.desired));
+        }
+        retained.retain(|identity| !self.generates_part_of(&identity.name));
+        if retained.is_empty() {
+            return Vec::new();
+        }
+
+        // What the stack still has is shared, and has never left.
+        for (id, state) in record.resource_states().chain(record.pending_resources()) {
+            retained = &retained - &identity::identities(id, state);
+        }
+
+        let mut names = Vec::new();
+        for step in creates() {
+            let wanted = &attachments(&step.type_name, &step.desired) & &retained;
+            if !wanted.is_empty() {
+                names.push(WantedName { step, name: Name::Attachments(wanted) });
+            }
+        }
+        names
+    }
+
+    /// Returns the logical ids that get their first resource, if the app will keep data in that.
+    pub fn new_stores(&self) -> Vec<(&ResourceAddress, &ResourceType)> {
+        let is_new = |step: &&Step| step.operation == Operation::Create && step.restores.is_none();
+        let steps = self.applies.iter().filter(is_new).filter(|step| holds_data_of_app(&step.type_name));
+        steps.map(|step| (&step.id, &step.type_name)).collect()
+    }
+
+    /// Returns the stores that a failed deploy has created and retained, and that the plan puts to use.
+    pub fn unused_stores(&self, record: &Record) -> RetainedResources {
+        let mut stores = RetainedResources::new();
+
+        for address in left_by_failed_deploys(record) {
+            let Some(state) = record.resource(&address) else { continue };
+            let leaves = |step: &Step| {
+                step.id == address && (step.phase == Phase::CleanUp || step.operation == Operation::Replace)
+            };
+            if holds_data_of_app(state.type_name()) && !self.steps().any(leaves) {
+                stores.insert(address, state);
+            }
+        }
+        stores
+    }
+
+    /// Whether the name of the resource of a step has a part that is known only during the deploy.
+    pub fn has_unknown_name(&self, address: &ResourceAddress) -> bool {
+        self.step(address).is_ok_and(|step| {
+            naming_properties(step).iter().any(|name| has_unknown(&step.desired[name]))
+                || has_unknown_part(&attachments(&step.type_name, &step.desired))
+        })
+    }
+
+    /// Notes that a logical id gets an empty resource, although the retained one still exists. `unused` is the empty one, if a failed deploy
+    /// has created it already.
+    pub(crate) fn leave_behind(
+        &mut self,
+        address: &ResourceAddress,
+        retained: &ResourceState,
+        unused: Option<&ResourceState>,
+    ) {
+        if let Some(unused) = unused.filter(|_| self.step(address).is_err()) {
+            self.applies.push(note_of(&self.key, address, unused));
+            self.unchanged = self.unchanged.saturating_sub(1);
+        }
+        let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
+        step.leaves_behind = Some(retained.id().to_owned());
+
+        self.warnings.push(format!(
+            "`{address}` is created empty, although the stack has retained `{}` with its data; {}",
+            retained.id(),
+            way_back(&self.key, step, retained.id())
+        ));
+    }
+
+    /// Lets the step with an id take a resource back, instead of creating one.
+    pub(crate) fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
+        let is_uncertain = self.has_unknown_name(address);
+        let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
+
+        if is_uncertain {
+            let physical_id = state.id();
+            self.warnings.push(format!(
+                "`{address}` gets the retained resource `{physical_id}` back if it is given that name again"
+            ));
+        } else {
+            step.restores = Some(state.id().to_owned());
+        }
+        self.taken_back.insert(address.to_owned(), state);
+    }
+}
+
+/// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
+pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
+    let published = record.deploy().unwrap_or_default().resources;
+
+    // A record of an earlier version of cdkd does not list them.
+    if published.is_empty() && record.was_deployed() {
+        return BTreeSet::new();
+    }
+
+    let is_retained = |address: &ResourceAddress| {
+        record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
+    };
+
+    let mut left = BTreeSet::new();
+    for (address, state) in record.resource_states() {
+        let is_created_here =
+            matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
+        if published.contains_key(address) || !is_created_here {
+            continue;
+        }
+
+        let stays = is_retained(address) || address.ancestors().any(|stack| is_retained(&stack));
+        if stays && Earlier::Retained(state).can_be_read() {
+            left.insert(address.clone());
+        }
+    }
+    left
+}
+
+/// Returns a step that changes nothing, so that the plan can say something about a resource.
+fn note_of(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Step {
+    Step {
+        id: address.clone(),
+        stack: address.stack().record_key(key).stack.to_string(),
+        address: address.clone(),
+        phase: Phase::Apply,
+        operation: Operation::Note,
+        type_name: state.type_name().to_owned(),
+        provisioner: choose(Subject::Existing(state)),
+        provider: None,
+        identifier: Some(state.id().to_owned()),
+        desired: state.properties().clone(),
+        before: Some(state.clone()),
+        why: Vec::new(),
+        needs: Vec::new(),
+        weight: 1,
+        policy: state.deletion_policy(),
+        repoints: false,
+        may_replace: false,
+        refuses_replacement: false,
+        restores: None,
+        exports: Vec::new(),
+        is_exposed: false,
+        has_empty_successor: false,
+        leaves_behind: None,
+        has_data_volume: false,
+    }
+}
+
+/// Says how the logical id of a step gets the resource back that it has retained.
+pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> String {
+    let deploy =
+        format!("deploy with `--adopt {}`", quoted(&format!("{}:{}={retained}", key.stack, step.address)));
+
+    if step.before.is_some() {
+        return format!(
+            "to use the retained resource, deploy the app without `{}` once, and then {deploy}",
+            step.address
+        );
+    }
+    format!("to use the retained resource, {deploy}")
+}
+
+/// Returns the resource that each logical id has retained last, if that is of the same kind. The latest come last.
+pub fn predecessors(
+    stores: &[(&ResourceAddress, &ResourceType)],
+    retained: &[Retained<'_>],
+) -> RetainedResources {
+    let mut found = RetainedResources::new();
+
+    for (address, type_name) in stores.iter().copied() {
+        let kind = identity::kind_of(type_name);
+        let is_predecessor = |earlier: &&Retained<'_>| {
+            earlier.id == Some(address) && identity::kind_of(earlier.state.type_name()) == kind
+        };
+
+        if let Some(earlier) = retained.iter().rfind(is_predecessor) {
+            found.insert(address.clone(), earlier.state.clone());
+        }
+    }
+    found
+}
+
+fn makes_new_resource(step: &Step) -> bool {
+    matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
+}
+
+pub(crate) fn is_retained_when_it_leaves(step: &Step) -> bool {
+    matches!(step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
+}
+
+/// Returns the attachments that make up a resource with these properties.
+pub(crate) fn attachments(type_name: &ResourceType, properties: &Value) -> BTreeSet<ResourceIdentity> {
+    let described = identity::described(type_name, properties).into_iter();
+    described.map(|physical| physical.identity).filter(ResourceIdentity::is_attachment).collect()
+}
+
+fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
+    identities.iter().any(|identity| !Preview::parse(&identity.name).is_known())
+}
+
+/// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
+pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
+    let mut recorded = record.resource_states().chain(record.pending_resources());
+
+    // Policies of different roles may have the same name, which is their physical id.
+    if schema::is_expanded(retained.type_name()) {
+        let parts = identity::identities(ResourceAddress::detached(), retained);
+        return recorded.any(|(id, state)| !identity::identities(id, state).is_disjoint(&parts));
+    }
+    recorded.any(|(_, state)| state.has_same_id(retained))
+}
+
+fn name_property(step: &Step) -> Option<String> {
+    Some(schema::lookup(&step.type_name)?.name.as_ref()?.property.clone())
+}
+
+/// Returns the properties that give a resource a fixed name. There are none if its name is generated, or if it is an attachment.
+fn naming_properties(step: &Step) -> BTreeSet<String> {
+    let Some(schema) = schema::lookup(&step.type_name) else { return BTreeSet::new() };
+    let facts = facts(&step.type_name);
+    let identifier: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
+
+    let (name, parents) = match (&schema.name, identifier.as_slice()) {
+        (Some(naming), _) => (naming.property.as_str(), &schema.primary_identifier),
+        (None, [only]) if only.ends_with("Name") => (*only, &schema.primary_identifier),
+        // The identifier of such a type is an ARN, as for a secret or the alias of a function.
+        (None, _) if schema.is_create_only(&PropertyPath::new(["Name"])) => ("Name", &schema.create_only),
+        (None, _) => return BTreeSet::new(),
+    };
+    if facts.is_attachment || step.desired[name].is_null() {
+        return BTreeSet::new();
+    }
+
+    let parents = parents.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
+    parents.chain(facts.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
+}
+
+/// Returns those of the retained resources which have one of the names, and fit. The latest come last.
+pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
+    let mut found = RetainedResources::new();
+
+    for WantedName { step, name } in names {
+        let latest_first =
+            retained.iter().rev().filter(|earlier| earlier.state.type_name() == step.type_name);
+        let state = match name {
+            Name::Properties(properties) => find_by_name(step, properties, latest_first),
+            Name::Attachments(wanted) => find_attachments(step, wanted, latest_first),
+        };
+
+        if let Some(state) = state
+            && matches!(state.origin(), Some(Origin::Create { .. }))
+            && Earlier::Retained(&state).can_return()
+        {
+            found.insert(step.id.clone(), state);
+        }
+    }
+    found
+}
+
+fn find_by_name<'r>(
+    step: &Step,
+    properties: &BTreeSet<String>,
+    mut retained: impl Iterator<Item = &'r Retained<'r>>,
+) -> Option<ResourceState> {
+    let Retained { state, .. } = retained.find(|earlier| {
+        properties.iter().all(|name| {
+            // Only the logical id can tell which resource a name will mean that is not known yet.
+            if has_unknown(&step.desired[name]) {
+                earlier.id == Some(&step.id)
+            } else {
+                earlier.state.properties()[name] == step.desired[name]
+            }
+        })
+    })?;
+
+    let schema = schema::lookup(&step.type_name)?;
+    let changed = schema.changed_create_only(state.properties(), &step.desired);
+    let may_fit = changed.iter().all(|path| has_unknown(&step.desired[path.top()]));
+    may_fit.then(|| (*state).clone())
+}
+
+/// Returns a retained state with only the parts that are wanted, because the update that follows would delete the others.
+fn find_attachments<'r>(
+    step: &Step,
+    wanted: &BTreeSet<ResourceIdentity>,
+    mut retained: impl Iterator<Item = &'r Retained<'r>>,
+) -> Option<ResourceState> {
+    if has_unknown_part(wanted) {
+        return retained.find(|earlier| earlier.id == Some(&step.id)).map(|earlier| earlier.state.clone());
+    }
+
+    let earlier =
+        retained.find(|earlier| !identity::identities(&step.id, earlier.state).is_disjoint(wanted))?;
+    let mut state = earlier.state.clone();
+    for part in identity::physical_resources(&step.id, earlier.state) {
+        if !wanted.contains(&part.identity) {
+            state.remove_part(&part.identifier, &part.type_name);
+        }
+    }
+    Some(state)
+}

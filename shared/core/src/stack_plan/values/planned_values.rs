@@ -1,0 +1,249 @@
+//! What a plan knows of resources before their steps are carried out.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+
+use serde_json::{Map, Value};
+
+use super::recorded::{attribute, can_be_read, pending, reference};
+use crate::address::ResourceAddress;
+use crate::error::Result;
+use crate::name::{ExportName, ResourceType};
+use crate::resource_types::facts;
+use crate::schema;
+use crate::stack_plan::changes::attributes::{Creation, Outlook, Update};
+use crate::stack_plan::{Operation, Plan, Step};
+use crate::state::{Record, ResourceState};
+use crate::template::cloudformation_only::APPLICATION;
+use crate::template::{ChangeLikelihood, Imports, OutputRead, Resources};
+use crate::value::{Node, Piece, Reason, Text};
+
+/// What is known of a resource after its step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlannedChange {
+    Stays,
+    /// The resource is updated, or may be. Attributes that are not part of its identity may change.
+    MayChange,
+    /// The resource [may be replaced](Step::may_replace) or gets another ARN, so any of its values may change.
+    MayBeReplaced,
+    /// The resource is created or replaced, so only what it is given is known.
+    New,
+}
+
+/// The resources as they will be after a run, as far as that is known.
+pub(crate) struct PlannedResources<'a> {
+    record: &'a Record,
+    /// The generated names of resources that were deleted by hand, by logical id and type.
+    former_names: Map<String, Value>,
+    planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
+    updates: RefCell<HashMap<ResourceAddress, Update>>,
+    creations: RefCell<HashMap<ResourceAddress, Creation>>,
+    /// How likely to change the least stable value is that the evaluation has used.
+    pub(crate) met: Cell<Option<ChangeLikelihood>>,
+    /// Values that are at least this likely to change count as unknown. Without it, all count as unchanged.
+    likelihood: Cell<Option<ChangeLikelihood>>,
+}
+
+impl<'a> PlannedResources<'a> {
+    pub(crate) fn nothing(record: &'a Record) -> Self {
+        Self {
+            record,
+            former_names: record.deploy().map(|deploy| deploy.former_names).unwrap_or_default(),
+            planned_changes: RefCell::default(),
+            updates: RefCell::default(),
+            creations: RefCell::default(),
+            met: Cell::default(),
+            likelihood: Cell::default(),
+        }
+    }
+
+    /// Returns the resources as they will be after the steps of a plan.
+    pub fn new(record: &'a Record, plan: &Plan) -> Self {
+        let this = Self::nothing(record);
+        for step in &plan.applies {
+            this.note(step, plan.change_likelihoods.get(&step.id).copied());
+        }
+        this
+    }
+
+    /// Notes what a step does. `likelihood` says how likely to change the least stable value is that it was planned with.
+    pub(crate) fn note(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
+        self.creations
+            .borrow_mut()
+            .extend(Creation::from_step(step, likelihood).map(|creation| (step.address.clone(), creation)));
+        let update = Update::from_step(step, likelihood);
+        let planned_change = match step.operation {
+            Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
+            _ if step.may_replace || update.as_ref().is_some_and(|update| update.changes_arn) => {
+                PlannedChange::MayBeReplaced
+            }
+            Operation::Update | Operation::Check => PlannedChange::MayChange,
+            _ => PlannedChange::Stays,
+        };
+        self.planned_changes.borrow_mut().insert(step.address.clone(), planned_change);
+        self.updates.borrow_mut().extend(update.map(|update| (step.address.clone(), update)));
+    }
+
+    pub(crate) fn planned_change(&self, address: &ResourceAddress) -> PlannedChange {
+        self.planned_changes.borrow().get(address).copied().unwrap_or(PlannedChange::Stays)
+    }
+
+    /// Evaluates something as if every value did change that is at least this likely to.
+    pub(crate) fn with_unknown_up_to<T>(
+        &self,
+        likelihood: ChangeLikelihood,
+        evaluate: impl FnOnce() -> T,
+    ) -> T {
+        self.likelihood.set(Some(likelihood));
+        let evaluated = evaluate();
+        self.likelihood.set(None);
+        evaluated
+    }
+
+    /// Returns imports whose values count as those of resources do, if an earlier stack of the run may change them.
+    pub(crate) fn with_imports(&'a self, imports: &'a dyn Imports) -> impl Imports + 'a {
+        PlannedImports { resources: self, imports }
+    }
+
+    /// Returns an attribute of a new resource that repeats one of its properties, unless that counts as unknown.
+    fn given(&self, address: &ResourceAddress, name: &str) -> Option<Node> {
+        let creations = self.creations.borrow();
+        let creation = creations.get(address)?;
+        let value = creation.attribute(name)?;
+        (!self.is_unknown(creation.likelihood)).then_some(value)
+    }
+
+    /// Returns the `Ref` of a resource that is created again under its former name, unless that counts as unknown. Its users keep their
+    /// steps, which check the name.
+    fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
+        let former_names = self.former_names.get(address.as_str())?;
+        let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
+        (!self.is_unknown([ChangeLikelihood::Unexpected])).then_some(name)
+    }
+
+    /// Notes that the evaluation uses a value which may change, and returns whether that counts as unknown.
+    fn is_unknown(&self, likelihoods: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
+        // The most likely change sorts first.
+        let Some(most_likely) = likelihoods.into_iter().min() else { return false };
+        self.note_use(most_likely);
+
+        self.likelihood.get().is_some_and(|threshold| most_likely <= threshold)
+    }
+
+    fn note_use(&self, likelihood: ChangeLikelihood) {
+        let so_far = self.met.get().unwrap_or(likelihood);
+        self.met.set(Some(so_far.min(likelihood)));
+    }
+}
+
+impl PlannedChange {
+    /// Returns how likely even the identity of the resource is to change.
+    fn likelihood(self) -> Option<ChangeLikelihood> {
+        (self == Self::MayBeReplaced).then_some(ChangeLikelihood::OnReplacement)
+    }
+}
+
+impl Resources for PlannedResources<'_> {
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        let planned_change = self.planned_change(address);
+        let Some(state) = self.record.view(address) else {
+            return self.former_reference(address).unwrap_or_else(|| pending(address, None));
+        };
+        if planned_change == PlannedChange::New {
+            return pending(address, None);
+        }
+
+        let type_name = state.type_name();
+        let in_place = match self.updates.borrow().get(address) {
+            Some(update) if facts(type_name).versions.contains(&"Ref") => Some(update.of_any_change()),
+            // An update may give a policy another name.
+            Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),
+            _ => None,
+        };
+        if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
+            return pending(address, None);
+        }
+        reference(state)
+    }
+
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let planned_change = self.planned_change(address);
+        let Some(state) = self.record.view(address) else {
+            return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
+        };
+        if planned_change == PlannedChange::New {
+            return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
+        }
+
+        let known = attribute(address, state, name);
+        if known.is_err() {
+            let may_come =
+                planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
+            if may_come || can_be_read(state, name) {
+                self.note_use(ChangeLikelihood::OnUpdate);
+                return Ok(pending(address, Some(name)));
+            }
+        }
+
+        let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
+        let (known, in_place) = match outlook {
+            Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
+            Some(Outlook::MayChange(likelihood)) => (known, Some(likelihood)),
+            Some(Outlook::Stays) | None => (known, None),
+        };
+        if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
+            return Ok(pending(address, Some(name)));
+        }
+        known
+    }
+}
+
+struct PlannedImports<'a> {
+    resources: &'a PlannedResources<'a>,
+    imports: &'a dyn Imports,
+}
+
+impl PlannedImports<'_> {
+    fn foreseen(&self, value: Node, likelihood: Option<ChangeLikelihood>) -> Node {
+        if !self.resources.is_unknown(likelihood) {
+            return value;
+        }
+        let mut text = Text::default();
+        text.push(Piece::Unknown(Reason::Other("known after the deploy of another stack".to_owned())));
+        Node::Text(text)
+    }
+}
+
+impl Imports for PlannedImports<'_> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
+        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_change_likelihood(export)))
+    }
+
+    fn output(&self, read: &OutputRead) -> Result<Node> {
+        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_change_likelihood(read)))
+    }
+}
+
+/// Whether a resource has to be read after an update, because its handler may return the old version.
+pub(crate) fn has_to_be_read(type_name: &ResourceType) -> bool {
+    let facts = facts(type_name);
+    !facts.update_returns_version && !facts.versions.is_empty()
+}
+
+/// Whether an update may give a resource an attribute that it lacks. A table may get a stream, the handler of a custom resource
+/// may return anything, and another version of an application may have other outputs.
+fn may_come_with_update(address: &ResourceAddress, state: &ResourceState, name: &str) -> bool {
+    let type_name = state.type_name();
+    if type_name == APPLICATION || schema::is_custom(type_name) {
+        return true;
+    }
+
+    let Some(schema) = schema::lookup(type_name) else { return false };
+    if schema.read_only.is_empty() || schema.read_only.iter().any(|path| path.segments().join(".") == name) {
+        return true;
+    }
+
+    // If the resource has `Endpoint` already, a part of it that the schema does not list is probably misspelt.
+    let top = name.split('.').next().unwrap_or_default();
+    schema.read_only.iter().any(|path| path.top() == top) && attribute(address, state, top).is_err()
+}

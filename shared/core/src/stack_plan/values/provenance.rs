@@ -1,0 +1,174 @@
+//! Traces the value of an export to the resources that it comes from, through nested stacks and imports (requirement E48).
+
+use std::cell::RefCell;
+
+use serde_json::{Value, json};
+
+use super::recorded::pending;
+use crate::address::{ResourceAddress, StackPath};
+use crate::error::Result;
+use crate::name::ExportName;
+use crate::references::contains_name;
+use crate::references::exports::OutputEntries;
+use crate::references::extract::digest;
+use crate::references::imported::Imported;
+use crate::safeguard::Safeguard;
+use crate::schema;
+use crate::stack_plan::Recorded;
+use crate::stack_plan::identity::physical_resources;
+use crate::state::{Provenance, Provenances, Record, ResourceState};
+use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
+use crate::value::Node;
+
+/// Returns what tells a physical resource from all others of its region. It stays the same when the resource moves.
+pub fn fingerprint(state: &ResourceState) -> String {
+    let own = [state.type_name().as_str(), state.id().as_str()];
+    digest(&if schema::is_custom(state.type_name()) {
+        // Many handlers give all their resources the same physical id.
+        json!([own, state.properties()["ServiceToken"]])
+    } else {
+        physical_resources(ResourceAddress::detached(), state)
+            .first()
+            .map_or_else(|| json!(own), |physical| json!([physical.identity.kind, physical.identity.name]))
+    })
+}
+
+/// Something from which an expression gets a value. Reads with `Fn::GetStackOutput` are weak, and so are not traced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum ValueOrigin {
+    Resource(ResourceAddress),
+    Import(ExportName),
+}
+
+/// Traces values in a stack tree whose resources exist.
+#[derive(Clone, Copy)]
+pub(crate) struct Tracer<'d> {
+    pub tree: &'d StackTree<'d>,
+    pub record: &'d Record,
+    pub imports: &'d Imported,
+}
+
+impl Tracer<'_> {
+    /// Returns where the exports of the stack at a path come from.
+    pub fn origins(self, path: &StackPath, listing: &OutputEntries) -> Provenances {
+        let mut origins = Provenances::new();
+
+        for (name, entry) in listing.entries.iter().filter(|(_, entry)| entry.export) {
+            let Ok(stored) = entry.value.stored() else { continue };
+
+            let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };
+            for (source, value) in self.sources_of(|known| self.tree.output_value(path, &entry.output, known))
+            {
+                self.add(&source, &value, &mut provenance);
+            }
+            origins.insert(name.clone(), vec![provenance]);
+        }
+        origins
+    }
+
+    /// Returns the resources and imports on which the result of an expression depends, with their values.
+    fn sources_of(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<(ValueOrigin, Value)> {
+        let (mut sources, result) = self.watch(None, &evaluate);
+
+        // A nested stack is evaluated with all of its parameters, also with those that the expression does not use.
+        let has_nested_stacks = self.tree.stacks().nth(1).is_some();
+        if has_nested_stacks {
+            sources.retain(|(source, _)| {
+                let (_, result_without_source) = self.watch(Some(source), &evaluate);
+                result_without_source != result
+            });
+        }
+        sources
+    }
+
+    /// Adds a source of a value. An attribute that repeats what its resource was given also comes from there.
+    fn add(self, source: &ValueOrigin, value: &Value, provenance: &mut Provenance) {
+        match source {
+            ValueOrigin::Import(_) if !Safeguard::TraceImports.is_on() => {}
+            ValueOrigin::Import(export) => {
+                let passed = self.imports.provenance(export).unwrap_or_else(|| Provenance::unknown(None));
+                provenance.is_partial |= passed.is_partial;
+                provenance.resources.extend(passed.resources);
+            }
+            ValueOrigin::Resource(id) => {
+                let Some(state) = self.record.view(id) else { return };
+                provenance.resources.insert(fingerprint(state), Vec::new());
+
+                // The recursion ends, because resources do not depend on each other in a circle.
+                let (used, _) = self.watch(None, |known| self.tree.properties(id, known));
+                for (source, given) in used.iter().filter(|(_, given)| repeats_input(state, value, given)) {
+                    self.add(source, given, provenance);
+                }
+            }
+        }
+    }
+
+    /// Evaluates something without a hidden source. Returns the sources that it has used with their values, and the result.
+    fn watch(
+        self,
+        hidden: Option<&ValueOrigin>,
+        evaluate: impl FnOnce(ValueSources<'_>) -> Result<Node>,
+    ) -> (Vec<(ValueOrigin, Value)>, Option<Node>) {
+        let watcher = Watcher { tracer: self, hidden, used: RefCell::default() };
+        let result = evaluate(ValueSources { resources: &watcher, imports: &watcher }).ok();
+        (watcher.used.into_inner(), result)
+    }
+}
+
+/// Whether an attribute of a resource contains a value that the resource was given. Its own name does not count.
+fn repeats_input(state: &ResourceState, attribute: &Value, input: &Value) -> bool {
+    for given in texts(input) {
+        let is_own_name = !schema::is_custom(state.type_name()) && state.id().contains(given);
+        if !is_own_name && texts(attribute).any(|text| contains_name(text, given)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns a text, or the texts in a list.
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
+}
+
+/// Gives an expression the recorded values, and notes which of them it asks for. The `hidden` one is given as unknown.
+struct Watcher<'w> {
+    tracer: Tracer<'w>,
+    hidden: Option<&'w ValueOrigin>,
+    used: RefCell<Vec<(ValueOrigin, Value)>>,
+}
+
+impl Watcher<'_> {
+    fn pass(&self, source: ValueOrigin, value: Node) -> Node {
+        if self.hidden == Some(&source) {
+            return pending(ResourceAddress::detached(), None);
+        }
+        let used = (source, value.preview());
+        let mut all = self.used.borrow_mut();
+        if !all.contains(&used) {
+            all.push(used);
+        }
+        value
+    }
+}
+
+impl Resources for Watcher<'_> {
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        self.pass(ValueOrigin::Resource(address.to_owned()), Recorded(self.tracer.record).reference(address))
+    }
+
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let value = Recorded(self.tracer.record).attribute(address, name)?;
+        Ok(self.pass(ValueOrigin::Resource(address.to_owned()), value))
+    }
+}
+
+impl Imports for Watcher<'_> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
+        Ok(self.pass(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
+    }
+
+    fn output(&self, read: &OutputRead) -> Result<Node> {
+        self.tracer.imports.output(read)
+    }
+}

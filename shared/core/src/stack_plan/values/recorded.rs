@@ -1,0 +1,410 @@
+//! Evaluates `Ref` and `Fn::GetAtt` with the resource states of a record.
+
+use serde_json::Value;
+
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result, nearest};
+use crate::name::{PhysicalId, ResourceType};
+use crate::provider::single_resource_stack;
+use crate::provider::tool_identifier;
+use crate::resource_types::facts;
+use crate::schema::{self, ADDED_LATER, names_of_attributes};
+use crate::secrets::{attribute_store, placeholders};
+use crate::state::{Record, ResourceState};
+use crate::template::Resources;
+use crate::value::{GeneratedSecret, MASK, Node, Piece, Reason, Secret, Text};
+
+/// The resources of a record. A resource that is not on record does not exist yet.
+pub struct Recorded<'r>(pub &'r Record);
+
+impl Resources for Recorded<'_> {
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        match self.0.view(address) {
+            Some(state) => reference(state),
+            None => pending(address, None),
+        }
+    }
+
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        match self.0.view(address) {
+            Some(state) => attribute(address, state, name),
+            None => Ok(pending(address, Some(name))),
+        }
+    }
+}
+
+/// The same, but an attribute that a resource lacks counts as unknown, because an update may bring it.
+pub(crate) struct RecordedSoFar<'r>(pub &'r Record);
+
+impl Resources for RecordedSoFar<'_> {
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        Recorded(self.0).reference(address)
+    }
+
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        Ok(Recorded(self.0).attribute(address, name).unwrap_or_else(|_| pending(address, Some(name))))
+    }
+}
+
+pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Node {
+    Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
+}
+
+/// Returns the value of `Ref`. If the resource was not created through Cloud Control, the physical id on record is that value
+/// already, unless the command line tool has another form of it.
+pub(crate) fn reference(state: &ResourceState) -> Node {
+    let type_name = state.type_name();
+    if schema::is_expanded(type_name) {
+        return Node::text(state.id());
+    }
+    // `Ref` is as secret as the attribute that it returns.
+    if let Some(name) =
+        facts(type_name).reference.filter(|name| schema::minted_secrets(type_name).contains(name))
+        && let Ok(secret) = attribute(ResourceAddress::detached(), state, name)
+    {
+        return secret;
+    }
+
+    if state.is_by_cloud_control() {
+        return Node::text(schema::reference(type_name, state.id(), &model_for_reference(state)));
+    }
+    match tool_identifier(state) {
+        Some(identifier) => {
+            Node::text(schema::reference(type_name, &identifier, &model_for_reference(state)))
+        }
+        None => Node::text(state.id()),
+    }
+}
+
+/// Returns the properties and attributes from which `Ref` is computed, or null if the identifier is enough for that.
+fn model_for_reference(state: &ResourceState) -> Value {
+    let type_name = state.type_name();
+    if !schema::refers_by_property(type_name) {
+        return Value::Null;
+    }
+
+    // For some types, `Ref` depends on whether the template sets a property. A value that only AWS has returned must not count.
+    let mut model = state.model();
+    if let Some((name, _)) = facts(type_name).reference_without
+        && state.properties().get(name).is_none()
+        && let Some(members) = model.as_object_mut()
+    {
+        members.shift_remove(name);
+    }
+    model
+}
+
+/// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (requirement S15). If a secret is
+/// masked in it, the secret is read from the resource when it is needed (requirement S16). A value that comes from
+/// the template keeps its references to secrets.
+pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Result<Node> {
+    if let Some(secret) = single_resource_stack::secret_attribute(state, name) {
+        let mut text = Text::default();
+        text.push(Piece::Secret(secret));
+        return Ok(Node::Text(text));
+    }
+
+    let type_name = state.type_name();
+    let is_custom = schema::is_custom(type_name);
+    let returned =
+        state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
+    // A custom resource has only the attributes that its handler returned.
+    let sent = if is_custom { None } else { schema::attribute(type_name, state.properties(), name) };
+
+    if let Some(returned) = returned
+        && sent != Some(returned)
+    {
+        let answered = state.own().answered.as_str().unwrap_or_default();
+        let identifier =
+            if is_custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
+        return Ok(seen(returned, type_name, identifier, name));
+    }
+    if let Some(sent) = sent {
+        return Ok(placeholders::lift_part(sent, state.own().texts.as_ref()));
+    }
+
+    if state.is_unfinished() {
+        // The resource is still being created, and AWS does not return this attribute yet.
+        return Ok(pending(address, Some(name)));
+    }
+
+    Err(missing_attribute(address, state, name))
+}
+
+fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Error {
+    let type_name = state.type_name();
+    let is_custom = schema::is_custom(type_name);
+
+    let model =
+        if is_custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
+    let known: Vec<&str> =
+        model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
+    let mut error =
+        Error::new(Code::UnresolvedReference, format!("{type_name} `{address}` has no attribute `{name}`"))
+            .detail("logicalId", address)
+            .detail("attribute", name);
+    if let Some(near) = nearest(name, known) {
+        error = error.hint(format!("did you mean `{near}`?"));
+    }
+
+    // Cloud Control cannot tell the attributes of a custom resource, or of a resource that CloudFormation manages.
+    let is_in_cloudformation = state.stack().is_some();
+    let has_only_used_attributes = if is_custom {
+        state.is_imported() || is_in_cloudformation
+    } else {
+        state.is_imported() && is_in_cloudformation
+    };
+
+    if state.is_imported() && state.changed_by_hand().next().is_some() {
+        error = error.hint(format!("an import does not change `{address}`; import it first, and use the attribute from the next deploy on"));
+    } else if has_only_used_attributes {
+        error = error.hint(format!(
+            "the adoption stored only the attributes that were in use; change a property of `{address}` in the same \
+             deploy, so that it returns this attribute too"
+        ));
+    }
+    error
+}
+
+/// Whether AWS can tell an attribute that a resource state lacks. The command line tool does not record all of them,
+/// and cdkd reads those that are also properties only when a template asks for them.
+pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
+    if state.stack().is_some() || state.is_unfinished() {
+        return false;
+    }
+    let Some(schema) = schema::lookup(state.type_name()) else { return false };
+    if !schema.provisionable() {
+        return false;
+    }
+
+    let top = name.split('.').next().unwrap_or_default();
+    let is_read_on_demand = schema.more_attributes.iter().any(|known| known == top);
+    if is_read_on_demand {
+        return true;
+    }
+
+    let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
+    may_be_missing && names_of_attributes(&schema).any(|known| known == top)
+}
+
+/// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
+pub(crate) fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
+    let unread = error.each().iter().filter(|error| error.code() == Code::UnresolvedReference);
+    let unread = unread.filter_map(|error| {
+        let detail = |name: &str| error.details().get(name)?.as_str();
+        let id = detail("logicalId")?;
+        let name = detail("attribute")?;
+        can_be_read(record.view(id)?, name).then(|| (id.into(), name.to_owned()))
+    });
+    unread.collect()
+}
+
+/// Converts a value that AWS returned. A masked text becomes a secret that is read from its resource.
+fn seen(value: &Value, type_name: &ResourceType, identifier: &str, attribute: &str) -> Node {
+    let below = |item: &Value, key: &str| seen(item, type_name, identifier, &format!("{attribute}.{key}"));
+    match value {
+        Value::String(text) if attribute_store::named_in(text).is_some() => {
+            Node::Text(attribute_store::pieces(text))
+        }
+        Value::String(text) if text.contains(MASK) => {
+            let minted = GeneratedSecret {
+                type_name: type_name.to_string(),
+                identifier: identifier.to_owned(),
+                attribute: attribute.to_owned(),
+            };
+            let secret = Secret { token: text.clone(), minted: Some(minted), ..Secret::default() };
+            let mut text = Text::default();
+            text.push(Piece::Secret(secret));
+            Node::Text(text)
+        }
+        Value::Array(items) => {
+            let items = items.iter().enumerate();
+            Node::List(items.map(|(index, item)| below(item, &index.to_string())).collect())
+        }
+        Value::Object(map) => {
+            Node::Map(map.iter().map(|(key, item)| (key.clone(), below(item, key))).collect())
+        }
+        plain => Node::literal(plain),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::provider::{identifiers, located};
+    use crate::secrets::placeholders::SecretPlaceholders;
+    use serde_json::json;
+
+    #[test]
+    fn references_and_attributes_of_rows() {
+        let mut state = ResourceState::new("AWS::ApiGateway::Resource", "api|res");
+        state.set_properties(json!({"PathPart": "items"}));
+        let Value::Object(attributes) = json!({"ResourceId": "res"}) else { return };
+        state.set_attributes(attributes);
+        assert_eq!(reference(&state), Node::text("res"));
+        assert_eq!(attribute(&"R".into(), &state, "PathPart").unwrap(), Node::text("items"));
+        let error = attribute(&"R".into(), &state, "PathPrt").unwrap_err();
+        assert_eq!(error.hint_text(), Some("did you mean `PathPart`?"));
+    }
+
+    fn resource_state(document: &Value) -> ResourceState {
+        ResourceState::from_value(document).unwrap()
+    }
+
+    #[test]
+    fn s18_what_a_handler_said_in_confidence_is_another_secret_with_each_answer() {
+        let of = |answered: &str| {
+            let mut identity = resource_state(&json!({
+                "physicalId": "thing", "resourceType": "Custom::Thing", "properties": {"Password": "no attribute"},
+                "attributes": {"Password": "***", "a.b": "c"},
+            }));
+            identity.change_own(|own| own.answered.set(Some(answered.to_owned())));
+            attribute(&"T".into(), &identity, "Password").unwrap()
+        };
+        let node = of("call-1");
+        let [secret] = node.secrets()[..] else { panic!("one secret") };
+        let minted = secret.minted.clone().unwrap();
+        assert_eq!(
+            (minted.type_name.as_str(), minted.identifier.as_str(), minted.attribute.as_str()),
+            ("Custom::Thing", "call-1", "Password")
+        );
+        assert_ne!(of("call-1"), of("call-2"));
+    }
+
+    #[test]
+    fn s16_a_masked_attribute_is_a_secret_that_its_resource_knows() {
+        let client = resource_state(&json!({
+            "physicalId": "pool|client", "resourceType": "AWS::Cognito::UserPoolClient", "properties": {"ClientName": "n"},
+            "attributes": {"ClientSecret": "***", "ClientId": "client", "Nested": {"List": ["a", "x ***"]}},
+        }));
+        let of = |name: &str| attribute(&"C".into(), &client, name).unwrap();
+        assert_eq!(of("ClientId").secrets().len(), 0);
+        for (name, path, stored) in [
+            ("ClientSecret", "ClientSecret", json!("***")),
+            ("Nested", "Nested.List.1", json!({"List": ["a", "x ***"]})),
+        ] {
+            let node = of(name);
+            let [secret] = node.secrets()[..] else { panic!("one secret") };
+            let minted = secret.minted.as_ref().unwrap();
+            assert_eq!((minted.identifier.as_str(), minted.attribute.as_str()), ("pool|client", path));
+            assert_eq!(node.stored().unwrap(), stored);
+        }
+    }
+
+    #[test]
+    fn s15_text_of_aws_stays_text_and_what_the_template_wrote_keeps_its_secrets() {
+        const TOKEN: &str = "{{resolve:secretsmanager:s}}";
+        let parameter = resource_state(&json!({
+            "physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": TOKEN, "Description": "d"},
+            "attributes": {"Echo": TOKEN},
+        }));
+        assert_eq!(attribute(&"P".into(), &parameter, "Value").unwrap().secrets().len(), 1);
+        assert_eq!(attribute(&"P".into(), &parameter, "Echo").unwrap(), Node::text(TOKEN));
+
+        // A text that only looks like a dynamic reference gets a note.
+        let mut state = parameter.clone();
+        let node = Node::Map([("Value".to_owned(), Node::text(TOKEN))].into_iter().collect());
+        let (marked, placeholders) = SecretPlaceholders::of(&node).unwrap();
+        state.set_marked(&marked, &placeholders);
+        assert_eq!((state.properties(), state.lifted()), (&json!({ "Value": TOKEN }), node));
+        assert_eq!(attribute(&"P".into(), &state, "Value").unwrap(), Node::text(TOKEN));
+        state.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
+        assert_eq!(state.own().texts, None);
+    }
+
+    #[test]
+    fn resources_of_the_command_line_tool_are_known_by_its_ids() {
+        let arn = "arn:aws:events:eu-west-1:123456789012:rule/nightly";
+        let acl = "arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/site/1a2b";
+        for (type_name, id, properties, identifier, referred) in [
+            ("AWS::IAM::Role", "my-role", json!({"RoleName": "my_role"}), "my-role", "my-role"),
+            ("AWS::S3::Bucket", "b", json!({}), "b", "b"),
+            ("AWS::Lambda::Permission", "s", json!({"FunctionName": "f"}), "f|s", "s"),
+            ("AWS::ApiGateway::Resource", "r", json!({"RestApiId": "a"}), "a|r", "r"),
+            ("AWS::ApiGateway::Resource", "a|r", json!({"RestApiId": "a"}), "a|r", "r"),
+            ("AWS::EC2::EIP", "192.0.2.1|eipalloc-1", json!({}), "192.0.2.1|eipalloc-1", "192.0.2.1"),
+            (
+                "AWS::EC2::VPCGatewayAttachment",
+                "igw-1|vpc-1",
+                json!({"VpcId": "vpc-1"}),
+                "IGW|vpc-1",
+                "IGW|vpc-1",
+            ),
+            (
+                "AWS::Route53::RecordSet",
+                "Z1|a.example.com|A",
+                json!({}),
+                "a.example.com|Z1|A|",
+                "a.example.com",
+            ),
+            ("AWS::Glue::Table", "db|t", json!({"CatalogId": "1", "DatabaseName": "db"}), "1|db|t", "t"),
+            ("AWS::Events::Rule", arn, json!({}), arn, "nightly"),
+            (
+                "AWS::Logs::MetricFilter",
+                "errors|5xx",
+                json!({"FilterName": "errors|5xx", "LogGroupName": "g"}),
+                "g|errors|5xx",
+                "errors|5xx",
+            ),
+            (
+                "AWS::CloudTrail::Trail",
+                "arn:aws:cloudtrail:eu-west-1:123456789012:trail/t",
+                json!({}),
+                "t",
+                "t",
+            ),
+            (
+                "AWS::WAFv2::WebACL",
+                acl,
+                json!({"Scope": "REGIONAL"}),
+                "site|1a2b|REGIONAL",
+                "site|1a2b|REGIONAL",
+            ),
+        ] {
+            // Resource states before version 7 do not say that the tool has created the resource.
+            for by in [None, Some("sdk")] {
+                let mut state = ResourceState::new(type_name, id);
+                state.set_properties(properties.clone());
+                if let Some(by) = by {
+                    state.set_provisioned_by(serde_json::from_value(json!(by)).unwrap());
+                }
+                assert_eq!(identifiers(&state), [(type_name.into(), identifier.into())]);
+                assert_eq!(reference(&state), Node::text(referred), "{type_name}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_the_command_line_tool_does_not_name_is_found_by_its_properties() {
+        let identifier = |type_name: &str, id: &str, properties: Value| {
+            let mut state = ResourceState::new(type_name, id);
+            state.set_properties(properties);
+            let identifier = identifiers(&state).remove(0).1;
+            located(&identifier, &"123456789012".parse().unwrap(), &"eu-west-1".parse().unwrap())
+        };
+        let rule = json!({"GroupId": "sg-1", "IpProtocol": "tcp", "FromPort": 443, "ToPort": 443, "CidrIp": "10.0.0.0/8"});
+        assert_eq!(
+            identifier("AWS::EC2::SecurityGroupIngress", "sg-1|tcp|443|443", rule),
+            r#"sg-1|{"FromPort":443,"IpProtocol":"tcp","ToPort":443,"IpRanges":[{"CidrIp":"10.0.0.0/8"}]}"#
+        );
+        for (kind, id, path) in [
+            ("GraphQLApi", "abc", "abc"),
+            ("DataSource", "abc|db", "abc/datasources/db"),
+            ("Resolver", "abc|Query|get", "abc/types/Query/resolvers/get"),
+        ] {
+            assert_eq!(
+                identifier(&format!("AWS::AppSync::{kind}"), id, json!({"Name": "a"})),
+                format!("arn:aws:appsync:eu-west-1:123456789012:apis/{path}")
+            );
+        }
+    }
+
+    #[test]
+    fn a_row_of_the_command_line_tool_has_its_reference_as_physical_id() {
+        let state = ResourceState::from_value(&json!({
+            "physicalId": "res", "resourceType": "AWS::ApiGateway::Resource", "provisionedBy": "sdk", "properties": {},
+        }))
+        .unwrap();
+        assert_eq!(reference(&state), Node::text("res"));
+    }
+}

@@ -1,0 +1,82 @@
+//! With `crossRegionReferences`, a custom resource of CDK copies values to the regions of their consumers. It writes each name
+//! only once, so no consumer can follow a replacement.
+
+use serde_json::Value;
+
+use crate::error::{Code, Error, Result};
+use crate::references::removed::RemovedResources;
+use crate::resource_types::facts;
+use crate::stack_plan::{Operation, Plan, Step};
+use crate::state::Record;
+
+/// Returns the names and values that the resource of a step has published so far.
+pub fn published(step: &Step) -> impl Iterator<Item = (&String, &Value)> {
+    let exports = step.before.as_ref().zip(facts(&step.type_name).regional_exports);
+    exports
+        .and_then(|(state, pointer)| state.properties().pointer(pointer)?.as_object())
+        .into_iter()
+        .flatten()
+}
+
+/// A name that stays published with its present value, whatever the template wants.
+struct KeptExport<'p> {
+    writer: &'p Step,
+    name: &'p str,
+    value: &'p Value,
+    wanted: &'p Value,
+}
+
+fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
+    let mut kept = Vec::new();
+    for writer in &plan.applies {
+        let exports =
+            facts(&writer.type_name).regional_exports.and_then(|pointer| writer.desired.pointer(pointer));
+        let Some(exports) = exports else { continue };
+        for (name, value) in published(writer) {
+            kept.extend(exports.get(name).map(|wanted| KeptExport { writer, name, value, wanted }));
+        }
+    }
+    kept
+}
+
+/// Refuses to let a step delete a resource whose name stays published.
+///
+/// # Errors
+/// Returns `StackHasActiveImportsError`.
+pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result<()> {
+    let mut exports = kept_exports(plan);
+    exports.retain(|export| export.wanted != export.value || export.writer.needs.contains(&step.id));
+    if exports.is_empty() || step.retains() {
+        return Ok(());
+    }
+    let removed = RemovedResources::of_steps([step], record);
+    let Some(export) = exports.iter().find(|export| removed.found_in(export.value).next().is_some()) else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} cannot delete the current `{}`, because a stack in another region imports it as `{}`, which CDK never updates",
+        plan.key, step.address, export.name
+    );
+    Err(Error::new(Code::StackHasActiveImportsError, message)
+        .hint("give the construct another id with this change, so that the export gets another name")
+        .detail("logicalId", step.address.as_str()))
+}
+
+/// Returns the refusals of the removals that are certain. The apply checks the others.
+pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
+    if kept_exports(plan).is_empty() {
+        return Vec::new();
+    }
+    let certain =
+        plan.steps().filter(|step| matches!(step.operation, Operation::Replace | Operation::Delete));
+    certain.filter_map(|step| check_removal(plan, record, step).err()).collect()
+}
+
+pub fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
+    kept_exports(plan).into_iter().filter(|export| export.wanted != export.value).map(|export| {
+        format!(
+            "a new value of `{}` does not reach the other region, because CDK never updates such an export",
+            export.name
+        )
+    })
+}
