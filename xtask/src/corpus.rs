@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use cdkd_core::assembly::asset_manifest::AssetManifest;
 use cdkd_core::assembly::input::StackValues;
-use cdkd_core::assembly::select::Exporters;
+use cdkd_core::assembly::manifests::asset_manifest::AssetManifest;
 use cdkd_core::assembly::source::{Source, open};
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{Request, SelectedStack};
 use cdkd_core::assets::rewrite::Constants;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};

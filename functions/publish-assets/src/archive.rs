@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::ops::Range;
 
 use cdkd_core::Result;
-use cdkd_core::assembly::zip::{Method, content_start};
+use cdkd_core::assembly::archive::zip::{Method, content_start};
 use flate2::write::{DeflateDecoder, GzDecoder};
 use futures::StreamExt as _;
 use futures::stream::{self, LocalBoxStream};

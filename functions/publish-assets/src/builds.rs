@@ -9,7 +9,7 @@ use std::time::Duration;
 use cdkd_aws::assets::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, reason};
 use cdkd_aws::assets::images::registry_host;
 use cdkd_aws::{Invocation, system};
-use cdkd_core::assembly::asset_manifest::{ImageBuild, Packaging};
+use cdkd_core::assembly::manifests::asset_manifest::{ImageBuild, Packaging};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::image_build::build_input;
 use cdkd_core::assets::images::Image;

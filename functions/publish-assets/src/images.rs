@@ -14,7 +14,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::assets::images::{ImageRegistry, LayerUpload, StoredManifest, registry_host};
 use cdkd_aws::clients::failure::{Failure, Refusal};
 use cdkd_aws::tasks::{UNLIMITED, concurrently};
-use cdkd_core::assembly::asset_manifest::ImageSource;
+use cdkd_core::assembly::manifests::asset_manifest::ImageSource;
 use cdkd_core::assets::image_archive::{Blob, Manifest, Parts, Published, Scan};
 use cdkd_core::assets::images::{Image, tagged_name};
 use cdkd_core::assets::published::AssetToPublish;

@@ -1,7 +1,7 @@
 //! Decides how each file in `assets.json` is published.
 
-use cdkd_core::assembly::asset_manifest::Packaging;
-use cdkd_core::assembly::zip::{Method, check_method};
+use cdkd_core::assembly::archive::zip::{Method, check_method};
+use cdkd_core::assembly::manifests::asset_manifest::Packaging;
 use cdkd_core::assets::archive::{self, Content, Item, UNKNOWN_MODE};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::published::{AssetToPublish, is_content_addressed};

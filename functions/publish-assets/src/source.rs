@@ -4,12 +4,12 @@ use std::rc::Rc;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::assets::uploaded_zip::UploadedZip;
+use cdkd_core::assembly::archive::parts::{ZipObject, is_within};
+use cdkd_core::assembly::archive::path::canonical;
+use cdkd_core::assembly::archive::zip::{ZipEntry, damaged, inflate};
 use cdkd_core::assembly::input::Location;
 use cdkd_core::assembly::limits::MAX_ENTRIES;
-use cdkd_core::assembly::parts::{ZipObject, is_within};
-use cdkd_core::assembly::path::canonical;
 use cdkd_core::assembly::source::assembly_not_found;
-use cdkd_core::assembly::zip::{ZipEntry, damaged, inflate};
 use cdkd_core::assets::spans::spans;
 use cdkd_core::assets::tree::FileTree;
 use cdkd_core::run::documents::assets::{Assets, FoundUpload, Listing, Upload};

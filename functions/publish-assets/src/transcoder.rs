@@ -2,7 +2,7 @@
 
 use crate::plan::Body;
 use crate::source::SourceFile;
-use cdkd_core::assembly::zip::{Method, damaged};
+use cdkd_core::assembly::archive::zip::{Method, damaged};
 use cdkd_core::assets::archive::{self};
 use cdkd_core::{Code, Error, Result};
 use flate2::write::{DeflateDecoder, DeflateEncoder};

@@ -3,7 +3,7 @@
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::tasks::concurrently;
-use cdkd_core::assembly::zip::{content_start, inflate, raw};
+use cdkd_core::assembly::archive::zip::{content_start, inflate, raw};
 use cdkd_core::assets::archive::Writer;
 use cdkd_core::assets::spans::{Span, WINDOW, spans};
 use cdkd_core::{Error, Result};

@@ -18,7 +18,7 @@ use cdkd_core::run::proxy_stack::secret_in_use;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::Template;
-use cdkd_core::template::account_readers::{READ_BY_OTHERS, has_reader_role};
+use cdkd_core::template::analysis::account_readers::{READ_BY_OTHERS, has_reader_role};
 use cdkd_core::text::several;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde_json::json;

@@ -3,7 +3,7 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, StackValues};
-use cdkd_core::assembly::select::Exporters;
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{Request, Selection};
 use cdkd_core::error::Cause;
 use cdkd_core::input::expiry::Expiry;

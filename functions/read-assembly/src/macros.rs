@@ -7,7 +7,7 @@ use cdkd_aws::providers::{macros, templates};
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::DeployInput;
-use cdkd_core::assembly::macros::KnownValues;
+use cdkd_core::assembly::templates::macros::KnownValues;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::TemplateLocation;
 use cdkd_core::name::RecordKey;

@@ -231,7 +231,7 @@ impl Client {
     pub(crate) async fn reads_parts(&self) -> bool {
         self.definition(PLAN)
             .await
-            .is_ok_and(|definition| definition.contains(cdkd_core::assembly::parts::LIST))
+            .is_ok_and(|definition| definition.contains(cdkd_core::assembly::archive::parts::LIST))
     }
 
     pub(crate) async fn definition(&self, machine: &str) -> Result<String> {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use cdkd_core::assembly::Request;
 use cdkd_core::assembly::input::StackValues;
-use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::source::{Source, ZipBytes, open};
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::name::RecordKey;
 use cdkd_core::secrets::placeholders::{SecretPlaceholders, lift};
 use cdkd_core::secrets::{dynamic_reference, reference};
@@ -209,7 +209,9 @@ fn check_assembly(input: &[u8]) {
     {
         check_refusal(&error);
     }
-    if let Err(error) = cdkd_core::assembly::asset_manifest::AssetManifest::parse(input, "x.assets.json") {
+    if let Err(error) =
+        cdkd_core::assembly::manifests::asset_manifest::AssetManifest::parse(input, "x.assets.json")
+    {
         check_refusal(&error);
     }
 }

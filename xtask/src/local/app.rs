@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_core::assembly::glob::glob_matches;
+use cdkd_core::assembly::stacks::glob::glob_matches;
 use cdkd_test_support::{ACCOUNT, REGION};
 use serde::{Deserialize, Serialize};
 

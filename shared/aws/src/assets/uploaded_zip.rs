@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 
 use cdkd_core::Result;
-use cdkd_core::assembly::parts::{self, Parts, ZipObject};
-use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
+use cdkd_core::assembly::archive::parts;
+use cdkd_core::assembly::archive::parts::{Parts, ZipObject};
+use cdkd_core::assembly::archive::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
 
 use crate::Invocation;
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cdkd_core::assembly::macros::check_allowed;
+use cdkd_core::assembly::templates::macros::check_allowed;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::resource_types::Service;

@@ -1,6 +1,6 @@
 //! Gets the templates that an assembly lacks. Each is got once, so that the deploy of a plan has the very ones that the plan has shown.
 
-use cdkd_core::assembly::template_url::TemplateUrl;
+use cdkd_core::assembly::templates::template_url::TemplateUrl;
 use cdkd_core::digest::Digest;
 use cdkd_core::json::to_utf8;
 use cdkd_core::lifecycle::Pending;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_client::{Client, Error, Machine, Result};
-use cdkd_core::assembly::accounts::{AccountPlan, AccountRun};
 use cdkd_core::assembly::input::ALL_STACKS;
+use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::name::Account;
 use cdkd_core::render::result::view;

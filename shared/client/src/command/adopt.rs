@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
 use cdkd_core::NextCommand;
 use cdkd_core::assembly::input::StackValues;
-use cdkd_core::assembly::select::Exporters;
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::Options;

@@ -8,12 +8,12 @@ use std::time::SystemTime;
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::accounts::{Accounts, split};
-use cdkd_core::assembly::choice::Documents;
-use cdkd_core::assembly::manifest::{ArtifactKind, Manifest};
-use cdkd_core::assembly::path::resolve;
+use cdkd_core::assembly::archive::path::resolve;
+use cdkd_core::assembly::manifests::manifest::{ArtifactKind, Manifest};
+use cdkd_core::assembly::manifests::tree::Assembly;
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
-use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::stacks::accounts::{Accounts, split};
+use cdkd_core::assembly::stacks::bundling::Documents;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::json::to_utf8;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::select::find_stacks;
+use cdkd_core::assembly::stacks::select::find_stacks;
 use cdkd_core::assets::mode::CDK_JSON;
 use cdkd_core::name::StackName;
 use serde_json::json;

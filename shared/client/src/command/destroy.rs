@@ -5,7 +5,7 @@ use std::num::NonZero;
 
 use cdkd_client::{Client, Consumer, DeployedResource, Error, InCloudFormation, Machine, Result};
 use cdkd_core::address::ResourceAddress;
-use cdkd_core::assembly::constructs::Construct;
+use cdkd_core::assembly::manifests::constructs::Construct;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::references::export_state::lock_of;

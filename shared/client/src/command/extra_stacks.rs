@@ -1,8 +1,8 @@
 //! Warns before a deploy that takes stacks which `cdk deploy` would leave alone.
 
-use cdkd_core::assembly::choice::{Documents, chosen, with_dependencies};
-use cdkd_core::assembly::select::AppExport;
-use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::bundling::{Documents, chosen, with_dependencies};
+use cdkd_core::assembly::stacks::select::AppExport;
 use cdkd_core::assembly::{self, AssemblyReader};
 
 use crate::patterns::{self, Indices, Wildcards};

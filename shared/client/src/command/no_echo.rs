@@ -2,7 +2,7 @@
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::tree::AssemblyStack;
+use cdkd_core::assembly::manifests::tree::AssemblyStack;
 use cdkd_core::json::to_utf8;
 use cdkd_core::name::RecordKey;
 use cdkd_core::template::is_plaintext_secret;

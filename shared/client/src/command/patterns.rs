@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::glob::glob_matches;
-use cdkd_core::assembly::select::{find_stacks, stack_not_found, unambiguous_name};
-use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::stacks::glob::glob_matches;
+use cdkd_core::assembly::stacks::select::{find_stacks, stack_not_found, unambiguous_name};
 use globset::{GlobBuilder, GlobMatcher};
 
 /// Indices in [`Assembly::stacks`].

@@ -9,11 +9,11 @@ use std::time::Instant;
 use cdkd_client::{Assembly, Client, Error, Machine, Result, sign_in_may_prompt};
 use cdkd_core::address::StackPath;
 use cdkd_core::assembly;
-use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
-use cdkd_core::assembly::choice::{Documents, chosen};
-use cdkd_core::assembly::findings::Findings;
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
-use cdkd_core::assembly::select::Exporters;
+use cdkd_core::assembly::manifests::findings::Findings;
+use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun, Accounts};
+use cdkd_core::assembly::stacks::bundling::{Documents, chosen};
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
@@ -299,7 +299,7 @@ impl StackSelection {
 }
 
 fn refuse_warnings(
-    assembly: &assembly::tree::Assembly,
+    assembly: &assembly::manifests::tree::Assembly,
     request: &assembly::Request,
     documents: Documents<'_>,
 ) -> Result<()> {

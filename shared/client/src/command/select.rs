@@ -2,9 +2,9 @@
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::choice::with_dependencies;
-use cdkd_core::assembly::manifest::Environment;
-use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::manifests::manifest::Environment;
+use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::stacks::bundling::with_dependencies;
 use clap::Args;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Describes runs and plans for people.
 
 use cdkd_core::arn::Arn;
-use cdkd_core::assembly::automatic_output::is_automatic;
+use cdkd_core::assembly::manifests::automatic_output::is_automatic;
 use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
 use cdkd_core::render::result::{ResultView, view};
 use cdkd_core::run::rollback::way_back::WayBack;

@@ -2,7 +2,7 @@
 
 use cdkd_client::{Client, Consumer, Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::automatic_output;
+use cdkd_core::assembly::manifests::automatic_output;
 use cdkd_core::name::RecordKey;
 use cdkd_core::text::one_line;
 use clap::Args;

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use cdkd_client::Result;
-use cdkd_core::assembly::select::stack_not_found;
-use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::select::stack_not_found;
 
 use crate::app::read_stacks;
 use crate::patterns::{self, Wildcards};

@@ -1,4 +1,4 @@
-//! Reads what is needed to tell whether a release could change [a name that a handler has drawn](cdkd_core::template::drawn_names).
+//! Reads what is needed to tell whether a release could change [a name that a handler has drawn](cdkd_core::template::analysis::drawn_names).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use cdkd_core::release;
 use cdkd_core::release::HandBack;
 use cdkd_core::schema;
 use cdkd_core::state::{OutputRead, Record};
-use cdkd_core::template::drawn_names::ForeignRead;
+use cdkd_core::template::analysis::drawn_names::ForeignRead;
 
 use crate::Client;
 use crate::error::Result;

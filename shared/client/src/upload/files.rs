@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use cdkd_archive::{FOLDER, LINK, is_assembly_lock};
 use cdkd_core::Code;
+use cdkd_core::assembly::archive::path::link_target;
 use cdkd_core::assembly::limits::MAX_ENTRIES;
-use cdkd_core::assembly::path::link_target;
 use cdkd_core::json::to_utf8;
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! Uploads large assets as archives of their own, which later assemblies share. See [`cdkd_core::assembly::parts`].
+//! Uploads large assets as archives of their own, which later assemblies share. See [`cdkd_core::assembly::archive::parts`].
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use aws_sdk_s3::primitives::DateTime;
 use cdkd_core::Code;
-use cdkd_core::assembly::parts::{LIST, Parts, ZipObject, worth_a_part};
+use cdkd_core::assembly::archive::parts::{LIST, Parts, ZipObject, worth_a_part};
 use cdkd_core::format;
 use flate2::Crc;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};

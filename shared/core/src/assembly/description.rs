@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::input::StackValues;
-use super::manifest::MAX_SCHEMA;
+use super::manifests::manifest::MAX_SCHEMA;
 use super::{AssemblyReader, Request, SelectedStack, Selection, stack_policy};
 use crate::address::{ResourceAddress, StackPath, nested_name};
 use crate::error::Result;
@@ -15,8 +15,9 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::{Account, ExportName, PhysicalId, RecordKey, ResourceType};
 use crate::resource_types::{SecondCreate, facts, second_create};
 use crate::schema::is_custom;
+use crate::template::analysis::drawn_names;
+use crate::template::analysis::drawn_names::{DrawnName, ForeignRead};
 use crate::template::cloudformation_only::{BY_CLOUDFORMATION, WAIT_CONDITION};
-use crate::template::drawn_names::{self, DrawnName, ForeignRead};
 use crate::template::for_cloudformation::pins::unpinned;
 use crate::template::for_cloudformation::{original, texts};
 use crate::template::{Lookup, LookupResult};
@@ -67,7 +68,7 @@ impl StackDescription {
             account: account.clone(),
             parameters: StackValues::default(),
             publish_only: false,
-            exporters: crate::assembly::select::Exporters::All,
+            exporters: crate::assembly::stacks::select::Exporters::All,
         };
         Ok(select(request, &BTreeMap::from([(key.clone(), self)]))?.stacks)
     }

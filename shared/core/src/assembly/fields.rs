@@ -12,7 +12,7 @@ use crate::json::{self, Fault};
 /// An object in a document, together with its path for error messages. A field that is `null` counts as
 /// absent, because state machines write absent fields like that.
 #[derive(Clone, Debug)]
-pub(super) struct Fields<'a> {
+pub(crate) struct Fields<'a> {
     map: &'a Map<String, Value>,
     code: Code,
     /// How messages call the document, such as ``the manifest `manifest.json` ``.

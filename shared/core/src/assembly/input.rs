@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::selection::Selection;
+use super::stacks::selection::Selection;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::execution::{

@@ -12,24 +12,26 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
-use super::asset_manifest::AssetManifest;
-use super::include::{Included, include_assets, without_includes};
+use super::archive::path::{folder, resolve};
 use super::limits::{MAX_MANIFESTS, MAX_NESTED_STACKS, MAX_TOTAL_DOCUMENT_BYTES};
-use super::lookups::{self, Traces};
-use super::manifest::{ArtifactKind, Manifest, TemplateFacts};
-use super::metadata::{Level, Metadata};
-use super::nested::{NestedTemplate, nested_template_paths};
-use super::path::{folder, resolve};
-use super::select::{Request, StackSelector, StackToDeploy, unnamed_stage};
-use super::selection::{MAX_LISTED, SelectedStack, Selection, pseudo, sources};
-use super::tree::{Assembly, AssemblyStack};
-use super::{constructs, validation};
+use super::manifests::asset_manifest::AssetManifest;
+use super::manifests::lookups;
+use super::manifests::lookups::Traces;
+use super::manifests::manifest::{ArtifactKind, Manifest, TemplateFacts};
+use super::manifests::metadata::{Level, Metadata};
+use super::manifests::tree::{Assembly, AssemblyStack};
+use super::manifests::{constructs, validation};
+use super::stacks::select::{Request, StackSelector, StackToDeploy, unnamed_stage};
+use super::stacks::selection::{MAX_LISTED, SelectedStack, Selection, pseudo, sources};
+use super::templates::include::{Included, include_assets, without_includes};
+use super::templates::nested::{NestedTemplate, nested_template_paths};
 use crate::address::StackPath;
 use crate::error::{Code, Error, Kind, Result, TemplateLocation};
 use crate::json::to_utf8;
 use crate::name::Account;
 use crate::state::tree::NESTED;
-use crate::template::{Links, ParameterSources, Template, links, yaml};
+use crate::template::syntax::yaml;
+use crate::template::{Links, ParameterSources, Template, links};
 
 /// Reads one assembly.
 ///

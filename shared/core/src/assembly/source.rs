@@ -1,9 +1,9 @@
 //! This module opens an assembly whose documents are in memory.
 
+use super::archive::zip::{DirectoryRange, TAIL, ZipIndex, inflate, locate_end, read_directory};
 use super::reader::AssemblyReader;
-use super::select::Request;
-use super::selection::Selection;
-use super::zip::{DirectoryRange, TAIL, ZipIndex, inflate, locate_end, read_directory};
+use super::stacks::select::Request;
+use super::stacks::selection::Selection;
 use crate::error::{Code, Error, Result};
 
 /// An assembly in memory. Code that has to fetch documents uses an [`AssemblyReader`] directly.

@@ -5,7 +5,7 @@
 use indexmap::IndexSet;
 use serde_json::{Value, json};
 
-use super::glob::glob_matches;
+use super::stacks::glob::glob_matches;
 use crate::json::listed;
 use crate::name::ResourceType;
 use crate::template::for_cloudformation::probes;

@@ -1,7 +1,7 @@
 //! Decides with which role the resources of a stack are changed (requirement U9).
 
-use super::glob::glob_matches;
-use super::selection::SelectedStack;
+use super::stacks::glob::glob_matches;
+use super::stacks::selection::SelectedStack;
 use crate::name::RoleArn;
 
 /// Whether one of the installation's patterns matches a role. As in a policy of IAM, `*` also matches the slashes of a path.
@@ -78,7 +78,7 @@ mod tests {
                 account,
                 parameters: StackValues::default(),
                 publish_only: false,
-                exporters: crate::assembly::select::Exporters::All,
+                exporters: crate::assembly::stacks::select::Exporters::All,
             };
             let stack =
                 AssemblyReader::read(request, |path| files.get(path).cloned()).unwrap().stacks.remove(0);

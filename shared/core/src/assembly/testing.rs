@@ -8,9 +8,9 @@ use rawzip::{CompressionMethod, ZipArchiveWriter};
 use serde_json::{Value, json};
 
 use super::input::StackValues;
-use super::select::Request;
-use super::selection::{SelectedStack, Selection};
 use super::source::Source;
+use super::stacks::select::Request;
+use super::stacks::selection::{SelectedStack, Selection};
 use crate::error::Result;
 
 pub const ACCOUNT: &str = "123456789012";
@@ -146,7 +146,7 @@ pub fn stage(outer: Documents, folder: &str, artifacts: &Value) -> Documents {
 pub fn request(stacks: &[&str]) -> Request {
     Request {
         publish_only: false,
-        exporters: crate::assembly::select::Exporters::All,
+        exporters: crate::assembly::stacks::select::Exporters::All,
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
         exclusively: false,
         region: "eu-west-1".parse().unwrap(),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::published::is_content_addressed;
 use crate::arn::Arn;
-use crate::assembly::asset_manifest::{AssetManifest, FileSource, Packaging};
+use crate::assembly::manifests::asset_manifest::{AssetManifest, FileSource, Packaging};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::Account;
 

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::images::Image;
-use crate::assembly::asset_manifest::{ImageBuild, ImageCache};
+use crate::assembly::manifests::asset_manifest::{ImageBuild, ImageCache};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::secrets::dynamic_reference::{Service, find_all};
@@ -168,7 +168,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::assembly::asset_manifest::{AssetManifest, ImageSource};
+    use crate::assembly::manifests::asset_manifest::{AssetManifest, ImageSource};
     use crate::assets::images::ImageName;
 
     fn input(source: &Value) -> Result<BuildInput> {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::collect::{Destination, account_of_role};
 use super::table::AssetRedirections;
-use crate::assembly::asset_manifest::{AssetManifest, ImageAsset, ImageSource};
+use crate::assembly::manifests::asset_manifest::{AssetManifest, ImageAsset, ImageSource};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, Region};
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::matching::{Action, KnownAssets, Neighbour, decide};
-use crate::assembly::asset_manifest::AssetManifest;
+use crate::assembly::manifests::asset_manifest::AssetManifest;
 use crate::error::{Code, Error, TemplateLocation};
 use crate::json::edit_strings;
 use crate::name::{Account, Region};

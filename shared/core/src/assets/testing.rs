@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::table::{AssetRedirections, DeployTarget, Storage, keys};
-use crate::assembly::asset_manifest::AssetManifest;
+use crate::assembly::manifests::asset_manifest::AssetManifest;
 use crate::name::{Account, Region};
 
 /// The bucket in the assembly, and the one of cdkd that replaces it.

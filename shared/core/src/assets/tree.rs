@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::assembly::archive::parts::is_within;
+use crate::assembly::archive::path::link_target;
 use crate::assembly::limits::MAX_ENTRIES;
-use crate::assembly::parts::is_within;
-use crate::assembly::path::link_target;
 use crate::error::{Code, Error, Result};
 
 /// How many links may be followed to reach one file. Linux follows 40 too.

@@ -7,8 +7,8 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use crate::address::{ResourceAddress, StackPath, flatten};
-use crate::assembly::resource::{DeclaredTemplate, SOME_ACCOUNT, SOME_REGION};
-use crate::assembly::selection;
+use crate::assembly::manifests::resource::{DeclaredTemplate, SOME_ACCOUNT, SOME_REGION};
+use crate::assembly::stacks::selection;
 use crate::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use crate::error::Result;
 use crate::name::{Account, ExportName, RecordKey, Region};

@@ -4,7 +4,7 @@
 
 use super::app::App;
 use super::{Image, Values, Variable, field, items, plain, refuse, unresolved, unsupported, words};
-use crate::assembly::asset_manifest::{FileSource, Packaging};
+use crate::assembly::manifests::asset_manifest::{FileSource, Packaging};
 use crate::error::{Code, Error, Result};
 use crate::value::{Node, Text};
 

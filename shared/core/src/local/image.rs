@@ -1,7 +1,7 @@
 //! Tells the images that the assembly builds from those that come from a registry.
 
 use super::{Values, plain, unresolved, unsupported};
-use crate::assembly::asset_manifest::{ImageBuild, ImageSource};
+use crate::assembly::manifests::asset_manifest::{ImageBuild, ImageSource};
 use crate::error::Result;
 use crate::secrets::dynamic_reference::HEAD;
 use crate::value::Node;

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::app::{App, Known, References};
 use super::{field, items};
 use crate::address::StackPath;
-use crate::assembly::resource::{DeclaredResource, DeclaredTemplate};
+use crate::assembly::manifests::resource::{DeclaredResource, DeclaredTemplate};
 use crate::assets::table::AssetRedirections;
 use crate::template::MovedAssets as _;
 use crate::template::partial::unknown;

@@ -20,7 +20,7 @@ use crate::next_command::NextCommand;
 use crate::safeguard::Safeguard;
 use crate::state::{ProxySettings, Record};
 use crate::template::Template;
-use crate::template::account_readers::{READ_BY_OTHERS, has_reader_role};
+use crate::template::analysis::account_readers::{READ_BY_OTHERS, has_reader_role};
 
 /// The field in the metadata of a template with which an app asks for a proxy stack.
 pub const REQUEST: &str = "cdkd:proxy-stack";

@@ -10,66 +10,46 @@ use serde_json::Value;
 
 use crate::name::{Account, Region};
 
-mod analytics;
-mod api_gateway;
-mod appsync;
-mod cloudformation;
-mod cognito;
+mod by_service;
 mod companions;
-mod compute;
 mod console;
-mod containers;
 mod data;
-mod databases;
 mod defaults;
 mod delete_options;
-mod developer_tools;
-mod ec2;
 mod echoes;
 mod exclusive;
 mod grants;
 mod handlers;
-mod iam;
 mod imports;
 mod indexes;
-mod lambda;
-mod load_balancing;
-mod management;
-mod media;
-mod messaging;
-mod monitoring;
-mod networking;
 mod on_demand;
 mod parts;
 mod passive;
-mod rds;
-mod security;
 mod snapshots;
-mod storage;
 #[cfg(test)]
 mod tests;
 mod updates;
 mod values;
 
-pub(crate) use appsync::UNLOCATED_APPSYNC;
-pub use cloudformation::{APPLICATION, MACRO};
-pub(crate) use cloudformation::{CFN_JSON, WAIT_CONDITION, is_for_sam};
+pub(crate) use by_service::appsync::UNLOCATED_APPSYNC;
+pub use by_service::cloudformation::{APPLICATION, MACRO};
+pub(crate) use by_service::cloudformation::{CFN_JSON, WAIT_CONDITION, is_for_sam};
+pub(crate) use by_service::containers::{ECS_SERVICE, TASK_DEFINITION};
+pub(crate) use by_service::databases::{decides_stream, is_table_stream};
+pub(crate) use by_service::iam::is_of_iam;
+pub(crate) use by_service::lambda::{DEPLOYMENT_GROUP, LAMBDA_ALIAS};
+pub(crate) use by_service::load_balancing::is_list_of_settings;
 pub(crate) use companions::{OnDelete, companion};
 pub use console::console_link;
-pub(crate) use containers::{ECS_SERVICE, TASK_DEFINITION};
 pub use data::holds_data;
 pub(crate) use data::{has_data_volume, holds_data_of_app, is_stateless};
-pub(crate) use databases::{decides_stream, is_table_stream};
 pub(crate) use defaults::default_value;
 pub(crate) use delete_options::{DeleteUse, delete_use};
 pub(crate) use exclusive::{is_exclusive, owner_through};
 pub(crate) use grants::{granting_properties, open_settings};
 pub(crate) use handlers::returns_credential;
 pub use handlers::{SecondCreate, second_create};
-pub(crate) use iam::is_of_iam;
 pub(crate) use imports::{REPOSITORY, import_ignores, import_writes_nothing, removed_by_import};
-pub(crate) use lambda::{DEPLOYMENT_GROUP, LAMBDA_ALIAS};
-pub(crate) use load_balancing::is_list_of_settings;
 pub(crate) use on_demand::OnDemand;
 pub(crate) use parts::is_deleted_with;
 pub(crate) use passive::attached_roles;
@@ -84,27 +64,27 @@ pub use values::{
 };
 
 static SERVICES: &[&[TypeFacts]] = &[
-    analytics::TYPES,
-    api_gateway::TYPES,
-    appsync::TYPES,
-    cloudformation::TYPES,
-    cognito::TYPES,
-    compute::TYPES,
-    containers::TYPES,
-    databases::TYPES,
-    developer_tools::TYPES,
-    ec2::TYPES,
-    iam::TYPES,
-    lambda::TYPES,
-    load_balancing::TYPES,
-    management::TYPES,
-    media::TYPES,
-    messaging::TYPES,
-    monitoring::TYPES,
-    networking::TYPES,
-    rds::TYPES,
-    security::TYPES,
-    storage::TYPES,
+    by_service::analytics::TYPES,
+    by_service::api_gateway::TYPES,
+    by_service::appsync::TYPES,
+    by_service::cloudformation::TYPES,
+    by_service::cognito::TYPES,
+    by_service::compute::TYPES,
+    by_service::containers::TYPES,
+    by_service::databases::TYPES,
+    by_service::developer_tools::TYPES,
+    by_service::ec2::TYPES,
+    by_service::iam::TYPES,
+    by_service::lambda::TYPES,
+    by_service::load_balancing::TYPES,
+    by_service::management::TYPES,
+    by_service::media::TYPES,
+    by_service::messaging::TYPES,
+    by_service::monitoring::TYPES,
+    by_service::networking::TYPES,
+    by_service::rds::TYPES,
+    by_service::security::TYPES,
+    by_service::storage::TYPES,
 ];
 
 /// The facts about one type.

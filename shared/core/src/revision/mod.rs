@@ -21,8 +21,8 @@ use serde_json::{Map, Value};
 
 pub use self::source::{RevisionSource, is_lacking, is_obsolete};
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
+use crate::assembly::manifests::constructs::{path_in, shortened};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::format::{self, Format};

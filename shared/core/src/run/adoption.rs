@@ -20,7 +20,7 @@ use crate::schema::{self, PropertyPath};
 use crate::stack_plan::identity::described;
 use crate::stack_plan::{Recorded, Step, no_identifier};
 use crate::state::{ProvisionedBy, Record, ResourceState};
-use crate::template::attribute_uses::AttributeUses;
+use crate::template::analysis::attribute_uses::AttributeUses;
 use crate::template::for_cloudformation::probes::MOST_RESOURCES;
 use crate::template::{Resources, StackTree, ValueSources};
 use crate::value::{Node, Reason};

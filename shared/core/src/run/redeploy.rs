@@ -1,7 +1,7 @@
 //! A run can repeat the [revision](crate::revision) of a stack: for a redeploy, to undo drift, or because the stack
 //! [follows](super::followers). These checks keep it from undoing a later deploy.
 
-use crate::assembly::forget::forgotten;
+use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::revision::Revision;

@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::forget::forgotten;
+use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::references::export_state::{self, lock_of};

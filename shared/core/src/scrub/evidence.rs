@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::cleaner::Obstacle;
 use super::inventory::Kind;
 use super::report::Examined;
-use crate::assembly::automatic_output::is_automatic;
+use crate::assembly::manifests::automatic_output::is_automatic;
 use crate::json;
 use crate::name::{Account, RecordKey, Region};
 use crate::provider::identifiers;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
-use crate::assembly::selection;
+use crate::assembly::stacks::selection;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::name::{Account, ExportName, RecordKey};
 use crate::secrets::dynamic_reference::{DynamicReference, HEAD, find_all};

@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use super::intrinsic::{self, Call, Evaluate};
-use super::path::Path;
+use super::syntax::path::Path;
 use super::text::TextBuilder;
 use super::{Resource, Scope};
 use crate::error::{Code, Error, Result, TemplateLocation};

@@ -20,53 +20,36 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Template anatomy" and "Intrinsic function reference".
 
-pub mod account_readers;
-mod analyzer;
-pub(crate) mod attribute_uses;
-mod bind;
-mod check;
+pub mod analysis;
 pub mod cloudformation_only;
-mod computed;
-mod conditions;
-pub mod drawn_names;
 mod evaluate;
 pub mod for_cloudformation;
-mod graph;
 mod intrinsic;
-mod links;
 mod lookups;
-mod loops;
 pub mod macros;
-mod mappings;
-mod outputs;
-mod parameters;
 pub mod parent;
-mod parse;
 pub mod partial;
-mod path;
-mod reads;
-mod rules;
-pub(crate) mod sub;
+mod sections;
+pub mod syntax;
 mod text;
 mod tree;
-pub mod yaml;
 
-pub use bind::{BoundParameters, ParameterOrigin, ParameterSources, bind, is_plaintext_secret};
-pub use check::check;
-pub use conditions::conditions;
+pub use analysis::check::check;
+pub use analysis::graph::dependencies;
+pub use analysis::links::{Links, links};
+pub(crate) use analysis::reads::NoImports;
+pub use analysis::reads::{ChangeLikelihood, Imports, OutputRead, Reads, reads};
 pub use evaluate::{evaluate, properties};
-pub use graph::dependencies;
 use indexmap::IndexMap;
-pub use links::{Links, links};
 pub use lookups::{Lookup, LookupResult, LookupResults, Lookups};
-pub(crate) use outputs::exported_resources;
-pub use outputs::{OutputValue, outputs};
-pub use parameters::{Parameter, ParameterType};
-pub(crate) use parse::parse_document;
-pub(crate) use reads::NoImports;
-pub use reads::{ChangeLikelihood, Imports, OutputRead, Reads, reads};
-pub use rules::TAGS;
+pub use sections::bind::{BoundParameters, ParameterOrigin, ParameterSources, bind, is_plaintext_secret};
+pub use sections::conditions::conditions;
+pub(crate) use sections::outputs::exported_resources;
+pub use sections::outputs::{OutputValue, outputs};
+pub use sections::parameters::{Parameter, ParameterType};
+pub use sections::rules::TAGS;
 use serde_json::{Map, Value};
+pub(crate) use syntax::parse::parse_document;
 pub(crate) use tree::nest;
 pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources};
 
@@ -140,7 +123,8 @@ impl Template {
 fn mentions(expression: &Value, parameter: &str) -> bool {
     strings(expression).into_iter().any(|text| {
         text == parameter
-            || text.contains("${") && sub::parts(text).contains(&sub::SubPart::Variable(parameter))
+            || text.contains("${")
+                && syntax::sub::parts(text).contains(&syntax::sub::SubPart::Variable(parameter))
     })
 }
 
@@ -251,7 +235,7 @@ impl<'a> Scope<'a> {
         pseudo: &'a PseudoParameters,
         lookups: &'a Lookups,
     ) -> Self {
-        let resources = &check::UnknownResources;
+        let resources = &analysis::check::UnknownResources;
         let imports = &NoImports;
         Self { template, pseudo, parameters, conditions, resources, imports, lookups }
     }

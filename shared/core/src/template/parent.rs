@@ -3,8 +3,8 @@
 use indexmap::IndexMap;
 use serde_json::json;
 
-use super::check::UnknownResources;
-use super::reads::UnknownImports;
+use super::analysis::check::UnknownResources;
+use super::analysis::reads::UnknownImports;
 use super::{
     BoundParameters, Imports, Lookups, PseudoParameters, Reads, Resource, Scope, Template, conditions,
     evaluate, reads,

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use super::bind::choose_value;
-pub(crate) use super::conditions::known_conditions;
-use super::loops::{any_map, has_loop};
+use super::sections::bind::choose_value;
+pub(crate) use super::sections::conditions::known_conditions;
+use super::syntax::loops::{any_map, has_loop};
 use super::{BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, intrinsic};
 use crate::error::TemplateLocation;
 use crate::value::{Node, Reason};

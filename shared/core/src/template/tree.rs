@@ -20,8 +20,8 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use self::exports::{Export, StackImports};
-use super::check::{UnknownResources, pending};
-use super::reads::{Reads, UnknownImports, reads};
+use super::analysis::check::{UnknownResources, pending};
+use super::analysis::reads::{Reads, UnknownImports, reads};
 use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
     Scope, Template, bind, check, conditions, dependencies, evaluate, holds, outputs, properties,

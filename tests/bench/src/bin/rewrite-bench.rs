@@ -16,7 +16,7 @@ use std::error::Error;
 use std::time::Instant;
 
 use cdkd_bench::resident;
-use cdkd_core::assembly::asset_manifest::AssetManifest;
+use cdkd_core::assembly::manifests::asset_manifest::AssetManifest;
 use cdkd_core::assets::rewrite::Constants;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use serde_json::{Map, Value, json};

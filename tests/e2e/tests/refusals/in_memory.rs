@@ -3,8 +3,8 @@
 use cdkd_core::Result;
 use cdkd_core::assembly::Request;
 use cdkd_core::assembly::input::{DeployInput, DestroyInput, StackValues};
-use cdkd_core::assembly::select::Exporters;
 use cdkd_core::assembly::source::{ZipBytes, open};
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::state::Record;
 use cdkd_e2e::{App, Stack, check_hint};
 use cdkd_offline::stack::OfflineStack;

@@ -29,7 +29,7 @@ use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::APPLICATION;
 use cdkd_core::template::for_cloudformation::{StackProtection, macros, pins, probes};
-use cdkd_core::template::yaml;
+use cdkd_core::template::syntax::yaml;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, NextCommand, Result};
 use cdkd_http::stacks::StackDriver;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use cdkd_client::{Error, Result};
-use cdkd_core::assembly::select::stack_not_found;
-use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::select::stack_not_found;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 

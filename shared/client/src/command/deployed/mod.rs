@@ -11,9 +11,9 @@ mod without_app;
 use std::collections::BTreeSet;
 
 use cdkd_client::{Client, DeployedResource, Error, InCloudFormation, Result};
-use cdkd_core::assembly::choice::with_dependencies;
-use cdkd_core::assembly::select::stack_not_found;
-use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::stacks::bundling::with_dependencies;
+use cdkd_core::assembly::stacks::select::stack_not_found;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 use futures::{StreamExt as _, stream};

@@ -1,7 +1,7 @@
 //! Finds the stacks of a command that only reads. It can do no harm to another app, so its patterns need no app.
 
 use cdkd_client::{Error, Result};
-use cdkd_core::assembly::glob::glob_matches;
+use cdkd_core::assembly::stacks::glob::glob_matches;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::asset_manifest::ImageSource;
+use cdkd_core::assembly::manifests::asset_manifest::ImageSource;
 use cdkd_core::local::{Image, build_arguments};
 
 use super::process::{Process, not_started};

@@ -5,7 +5,8 @@ use std::process::Command;
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::resource::{self, DeclaredResource};
+use cdkd_core::assembly::manifests::resource;
+use cdkd_core::assembly::manifests::resource::DeclaredResource;
 use cdkd_core::local::{Function, Known, Values, Variable};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::state::ResourceState;

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::choice::{chosen, with_dependencies, wrongly_skipped};
-use cdkd_core::assembly::select::Exporters;
-use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::bundling::{chosen, with_dependencies, wrongly_skipped};
+use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{AssemblyReader, Request};
 
 use self::cli::{CliCommand, IGNORE_ERRORS};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use cdkd_client::Client;
-use cdkd_core::assembly::findings::Findings;
+use cdkd_core::assembly::manifests::findings::Findings;
 use cdkd_core::digest::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

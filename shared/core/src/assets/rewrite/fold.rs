@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value, json};
 
 use super::Constants;
-use crate::template::sub::{SubPart, parts};
+use crate::template::syntax::sub::{SubPart, parts};
 
 /// What the rewrite does with the arguments of an intrinsic function.
 pub(super) enum FunctionKind {

@@ -14,7 +14,7 @@ use crate::schema::{self, PropertyPath};
 use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::stack_plan::{Operation, Step};
 use crate::state::ResourceState;
-use crate::template::attribute_uses::AttributeUses;
+use crate::template::analysis::attribute_uses::AttributeUses;
 use crate::template::{Resources, ValueSources};
 use crate::value::{Node, Reason};
 

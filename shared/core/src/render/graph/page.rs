@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use super::layout::{HEIGHT, Layout, Slot};
 use super::routes::{Point, routes};
-use crate::assembly::automatic_output;
+use crate::assembly::manifests::automatic_output;
 use crate::name::ExportName;
 
 use super::{Drawing, Kind, Line, Picture, StackNode};

@@ -10,7 +10,7 @@ use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
 use crate::stack_plan::view::values::text_of;
 use crate::template::DeletionPolicy;
-use crate::template::account_readers::READ_BY_OTHERS;
+use crate::template::analysis::account_readers::READ_BY_OTHERS;
 use crate::text::listed;
 
 /// Returns the warning for a resource that may be replaced, or whose data the app loses.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::assets::Upload;
 use super::config::RunConfig;
 use crate::assembly::SelectedStack;
-use crate::assembly::asset_manifest::AssetManifest;
+use crate::assembly::manifests::asset_manifest::AssetManifest;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::run::document;

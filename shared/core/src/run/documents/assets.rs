@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::assembly::path::canonical;
+use crate::assembly::archive::path::canonical;
 use crate::assets::collect::{File, merge};
 use crate::assets::images::{Image, merge_images, tagged_name};
 use crate::digest::Digest;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::Selection;
-use crate::assembly::constructs::Construct;
+use crate::assembly::manifests::constructs::Construct;
 use crate::error::{Cause, Error};
 use crate::name::RecordKey;
 use crate::run::document;

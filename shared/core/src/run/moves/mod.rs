@@ -32,7 +32,7 @@ pub use self::equal::Newcomer;
 use self::mapping::Mapping;
 pub use self::undone::taken_back;
 pub use self::unmade::UnmadeEntries;
-use crate::assembly::metadata::DO_NOT_REFACTOR;
+use crate::assembly::manifests::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
 use crate::provider::single_resource_stack;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use crate::address::ResourceAddress;
-use crate::assembly::constructs::shortened;
+use crate::assembly::manifests::constructs::shortened;
 use crate::assembly::{SelectedStack, Selection};
 use crate::input::moves::MoveResources;
 use crate::name::RecordKey;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::target::{NamedStacks, SEARCHED};
 use super::{Returning, refusal};
 use crate::address::ResourceAddress;
-use crate::assembly::glob::glob_matches;
+use crate::assembly::stacks::glob::glob_matches;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;

@@ -6,8 +6,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::attempts::{Attempts, LogReader};
 use super::refusal;
-use crate::assembly::glob::glob_matches;
 use crate::assembly::input::DeployInput;
+use crate::assembly::stacks::glob::glob_matches;
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::next_command::NextCommand;

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::Member;
 use crate::address::ResourceAddress;
 use crate::assembly::description::StackDescription;
-use crate::assembly::forget::Forgotten;
+use crate::assembly::templates::forget::Forgotten;
 use crate::error::Result;
 use crate::name::{LogicalId, RecordKey};
 use crate::references::edges::Extract;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::address::StackPath;
-use crate::assembly::glob::glob_matches;
+use crate::assembly::stacks::glob::glob_matches;
 use crate::assets::collect::{Destination, collect};
 use crate::assets::images::collect_images;
 use crate::assets::rewrite::Constants;

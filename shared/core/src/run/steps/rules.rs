@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::assembly::glob::glob_matches;
 use crate::assembly::input::Claims;
+use crate::assembly::stacks::glob::glob_matches;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
 use crate::references::abridged;

@@ -9,7 +9,7 @@ use super::companions;
 use super::leftovers::needs_consent;
 use super::losses::has_data_volume;
 use crate::address::{ResourceAddress, StackPath};
-use crate::assembly::forget::forgotten;
+use crate::assembly::templates::forget::forgotten;
 use crate::error::Result;
 use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::{Subject, choose, schema_of};

@@ -8,7 +8,7 @@ use super::build::Around;
 use super::secrets;
 use super::stack_view::StackView;
 use crate::address::ResourceAddress;
-use crate::assembly::automatic_output;
+use crate::assembly::manifests::automatic_output;
 use crate::name::RecordKey;
 use crate::preview::{Preview, unknowns};
 use crate::references::imported::later_value;

@@ -10,9 +10,9 @@ use super::{Evaluate, Function};
 use crate::error::{Code, Error, Result};
 use crate::secrets::attribute_store;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::value::{Node, Piece, Text};
 
 pub(super) static FUNCTION: Function =

@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::Result;
-use crate::template::analyzer::Analyzer;
-use crate::template::conditions::ConditionEvaluator;
-use crate::template::path::Path;
+use crate::template::analysis::analyzer::Analyzer;
+use crate::template::sections::conditions::ConditionEvaluator;
+use crate::template::syntax::path::Path;
 
 pub(super) static FUNCTION: Function = Function {
     name: "Condition",

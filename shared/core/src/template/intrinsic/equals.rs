@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::{Code, Error, Result};
-use crate::template::analyzer::Analyzer;
-use crate::template::conditions::ConditionEvaluator;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{eval, expect_text};
-use crate::template::path::Path;
+use crate::template::sections::conditions::ConditionEvaluator;
+use crate::template::syntax::path::Path;
 use crate::value::Reason;
 
 pub(super) static FUNCTION: Function = Function {

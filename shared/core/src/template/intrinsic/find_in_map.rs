@@ -9,10 +9,11 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::Result;
-use crate::template::analyzer::Analyzer;
+use crate::template::Scope;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::eval;
-use crate::template::path::Path;
-use crate::template::{Scope, mappings};
+use crate::template::sections::mappings;
+use crate::template::syntax::path::Path;
 use crate::value::{Node, Text};
 
 /// The key of the fourth argument.

@@ -11,9 +11,9 @@ use super::ref_::check_resource_exists;
 use super::{Evaluate, Function};
 use crate::error::Result;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::eval;
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::value::Node;
 
 pub(super) static FUNCTION: Function = Function {

@@ -9,10 +9,10 @@ use super::{Evaluate, Function};
 use crate::error::Result;
 use crate::name::Region;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
 use crate::template::lookups::{Lookup, LookupResult};
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::value::{Node, Reason};
 
 pub(super) static FUNCTION: Function = Function {

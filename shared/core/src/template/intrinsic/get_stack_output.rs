@@ -12,9 +12,9 @@ use serde_json::Value;
 use super::{Evaluate, Function};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
-use crate::template::analyzer::{Analyzer, Context};
-use crate::template::path::Path;
-use crate::template::reads::read_argument;
+use crate::template::analysis::analyzer::{Analyzer, Context};
+use crate::template::analysis::reads::read_argument;
+use crate::template::syntax::path::Path;
 use crate::template::{OutputRead, Scope};
 use crate::value::Node;
 

@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::{Evaluate, Function};
 use crate::error::Result;
 use crate::template::Scope;
-use crate::template::analyzer::{Analyzer, Context, unknown_condition};
+use crate::template::analysis::analyzer::{Analyzer, Context, unknown_condition};
 use crate::template::evaluate::eval;
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::value::Node;
 
 pub(super) static FUNCTION: Function = Function {

@@ -10,9 +10,9 @@ use serde_json::Value;
 use super::{Evaluate, Function, call};
 use crate::error::Result;
 use crate::template::Scope;
-use crate::template::analyzer::{Analyzer, Context};
-use crate::template::path::Path;
-use crate::template::reads::read_argument;
+use crate::template::analysis::analyzer::{Analyzer, Context};
+use crate::template::analysis::reads::read_argument;
+use crate::template::syntax::path::Path;
 use crate::value::Node;
 
 pub(in crate::template) static FUNCTION: Function = Function {

@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::{Evaluate, Function, call};
 use crate::error::Result;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{append_text, eval, expect_text, kind};
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::template::text::TextBuilder;
 use crate::value::{Node, Text};
 

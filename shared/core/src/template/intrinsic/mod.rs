@@ -25,11 +25,11 @@ mod to_json_string;
 use serde_json::{Map, Value};
 
 use super::Scope;
-use super::analyzer::Analyzer;
-use super::conditions::ConditionEvaluator;
-use super::loops::LOOP_PREFIX;
-use super::parse::kind;
-use super::path::Path;
+use super::analysis::analyzer::Analyzer;
+use super::sections::conditions::ConditionEvaluator;
+use super::syntax::loops::LOOP_PREFIX;
+use super::syntax::parse::kind;
+use super::syntax::path::Path;
 use super::text::TextBuilder;
 use crate::error::{Code, Error, Result};
 use crate::value::Node;

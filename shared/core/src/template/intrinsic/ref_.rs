@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::Result;
-use crate::template::analyzer::{Analyzer, does_not_exist, unknown_name};
-use crate::template::path::Path;
+use crate::template::analysis::analyzer::{Analyzer, does_not_exist, unknown_name};
+use crate::template::syntax::path::Path;
 use crate::template::{Scope, holds};
 use crate::value::{Node, Reason};
 

@@ -7,9 +7,9 @@ use serde_json::Value;
 use super::{Evaluate, Function};
 use crate::error::Result;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::text::several;
 use crate::value::Node;
 

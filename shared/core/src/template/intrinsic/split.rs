@@ -10,9 +10,9 @@ use super::{Evaluate, Function};
 use crate::error::Result;
 use crate::secrets::attribute_store::may_have_delimiter;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
-use crate::template::path::Path;
+use crate::template::syntax::path::Path;
 use crate::value::Node;
 
 pub(super) static FUNCTION: Function = Function {

@@ -12,10 +12,10 @@ use serde_json::{Map, Value};
 use super::{Evaluate, Function, get_att, ref_};
 use crate::error::Result;
 use crate::template::Scope;
-use crate::template::analyzer::Analyzer;
+use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{append_text, kind};
-use crate::template::path::Path;
-use crate::template::sub::{SubPart, parts};
+use crate::template::syntax::path::Path;
+use crate::template::syntax::sub::{SubPart, parts};
 use crate::template::text::TextBuilder;
 use crate::value::Node;
 

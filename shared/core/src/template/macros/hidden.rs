@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{CALL, Document};
-use crate::template::loops::LOOP_PREFIX;
+use crate::template::syntax::loops::LOOP_PREFIX;
 
 /// The functions that take a value apart, look it up or escape it.
 const NEED_REAL_VALUES: [&str; 5] =

@@ -21,7 +21,7 @@ pub use self::confirmation::{Confirmation, MacroCheck};
 use self::hidden::{HiddenExpressions, has_unhidden, mentions, substitute};
 use self::stand_ins::{StandIns, hide_texts, respell_texts, reveal_texts};
 use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
-use super::loops::{LANGUAGE_EXTENSIONS, any_map};
+use super::syntax::loops::{LANGUAGE_EXTENSIONS, any_map};
 use super::{
     BoundParameters, Lookups, ParameterSources, ParameterType, PseudoParameters, Resource, Template, bind,
     parse_document, partial,

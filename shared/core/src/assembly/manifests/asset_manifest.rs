@@ -1,0 +1,361 @@
+//! An asset manifest (`*.assets.json`) lists the files and images that templates refer to, and where they are
+//! to be published.
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+use super::manifest::check_version;
+use crate::assembly::archive::path::{folder, resolve};
+use crate::assembly::fields::{Fields, parse_json};
+use crate::error::{Code, Result};
+use crate::next_command::NextCommand;
+
+/// An asset manifest. Its maps have the assets by id, in the order of the document. CDK uses a hash of the
+/// content as the id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssetManifest {
+    /// The canonical path of the manifest.
+    pub path: String,
+    pub files: IndexMap<String, FileAsset>,
+    pub images: IndexMap<String, ImageAsset>,
+}
+
+/// A file or folder that is copied to a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileAsset {
+    pub display_name: Option<String>,
+    pub source: FileSource,
+    /// The destinations by their ids, such as `current_account-current_region`.
+    pub destinations: IndexMap<String, FileDestination>,
+}
+
+/// Where a file asset comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileSource {
+    /// A file or folder of the assembly. The path is canonical.
+    Path { path: String, packaging: Packaging },
+    /// A command that creates the file on the machine that publishes it.
+    Executable(Vec<String>),
+}
+
+/// How a file asset is uploaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Packaging {
+    /// The file is uploaded as it is.
+    File,
+    /// The folder is uploaded as a zip.
+    Zip,
+}
+
+/// Where a file is published. The texts may contain the placeholders `${AWS::AccountId}`, `${AWS::Region}`
+/// and `${AWS::Partition}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileDestination {
+    pub bucket: String,
+    pub key: String,
+    pub access: Access,
+}
+
+/// An image that is built or copied to a repository.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageAsset {
+    pub display_name: Option<String>,
+    pub source: ImageSource,
+    /// The destinations by their ids.
+    pub destinations: IndexMap<String, ImageDestination>,
+}
+
+/// How an image is created.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImageSource {
+    /// By `docker build` in a folder of the assembly.
+    Build(Box<ImageBuild>),
+    /// From an archive in the assembly, which `docker save` or another tool has written. The path is canonical.
+    ///
+    /// CDK declares it as a command that runs `docker load` (`TarballImageAsset`).
+    Archive(String),
+    /// By a command that creates the image on the machine that publishes it and prints the tag.
+    Executable(Vec<String>),
+}
+
+/// The arguments of a `docker build`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageBuild {
+    /// The canonical path of the build's folder.
+    pub folder: String,
+    /// The path of the Dockerfile, relative to the folder. `None` means `Dockerfile`.
+    pub file: Option<String>,
+    pub target: Option<String>,
+    pub args: IndexMap<String, String>,
+    pub contexts: IndexMap<String, String>,
+    pub ssh: Option<String>,
+    pub secrets: IndexMap<String, String>,
+    pub network: Option<String>,
+    pub platform: Option<String>,
+    pub outputs: Vec<String>,
+    pub cache_from: Vec<ImageCache>,
+    pub cache_to: Option<ImageCache>,
+    pub cache_disabled: bool,
+}
+
+/// A cache of `docker build`, which takes it as `type=…,key=value,…`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageCache {
+    pub kind: String,
+    pub params: IndexMap<String, String>,
+}
+
+/// Where an image is published. The texts may contain the same placeholders as those of a
+/// [`FileDestination`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageDestination {
+    pub repository: String,
+    pub tag: String,
+    pub access: Access,
+}
+
+/// In which region, and with which role, a destination is written.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    /// The region of the destination. `None` means the region of the stack.
+    pub region: Option<String>,
+    /// The ARN of the role that the CDK CLI would assume.
+    pub role: Option<String>,
+    pub external_id: Option<String>,
+}
+
+impl AssetManifest {
+    /// Parses an asset manifest.
+    ///
+    /// `path` is the canonical path of the manifest; the paths in it are relative to its folder. Fails with
+    /// `InvalidAssembly`, `UnsupportedAssemblyVersion` or `UnsafeAssemblyPath`.
+    pub fn parse(bytes: &[u8], path: &str) -> Result<Self> {
+        let document = format!("the asset manifest `{path}`");
+        let value = parse_json(bytes, Code::InvalidAssembly, &document)?;
+        let fields = Fields::root(&value, Code::InvalidAssembly, &document)?;
+        check_version(&fields, &document)?;
+        let folder = folder(path);
+        Ok(Self {
+            path: path.to_owned(),
+            files: read_map(&fields, "files", |asset| read_file_asset(asset, folder))?,
+            images: read_map(&fields, "dockerImages", |asset| read_image_asset(asset, folder))?,
+        })
+    }
+}
+
+impl FileAsset {
+    /// The canonical path of the asset, if it is a file or folder of the assembly.
+    pub fn path(&self) -> Option<&str> {
+        match &self.source {
+            FileSource::Path { path, .. } => Some(path),
+            FileSource::Executable(_) => None,
+        }
+    }
+}
+
+fn read_map<T>(
+    fields: &Fields<'_>,
+    key: &str,
+    read: impl Fn(&Fields<'_>) -> Result<T>,
+) -> Result<IndexMap<String, T>> {
+    fields.objects(key)?.iter().map(|(id, item)| Ok(((*id).to_owned(), read(item)?))).collect()
+}
+
+fn read_source<'a>(asset: &Fields<'a>) -> Result<Fields<'a>> {
+    asset.object("source")?.ok_or_else(|| asset.wrong_field("source", "an object"))
+}
+
+fn read_file_asset(asset: &Fields<'_>, folder: &str) -> Result<FileAsset> {
+    let source = read_source(asset)?;
+    let packaging = match source.text("packaging")? {
+        None | Some("file") => Packaging::File,
+        Some("zip") => Packaging::Zip,
+        Some(_) => return Err(source.wrong_field("packaging", "`file` or `zip`")),
+    };
+    let source = match read_command(&source)? {
+        Some(command) => FileSource::Executable(command),
+        None => FileSource::Path { path: staged(folder, source.required_text("path")?)?, packaging },
+    };
+    let destinations = read_map(asset, "destinations", |to| {
+        Ok(FileDestination {
+            bucket: to.required_text("bucketName")?.to_owned(),
+            key: to.required_text("objectKey")?.to_owned(),
+            access: read_access(to)?,
+        })
+    })?;
+    Ok(FileAsset { display_name: asset.owned_text("displayName")?, source, destinations })
+}
+
+fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
+    let source = read_source(asset)?;
+    let source = match read_command(&source)? {
+        // A path outside of the assembly is one on the machine that synthesized the app.
+        Some(command) => match loaded_archive(&command).and_then(|path| resolve(folder, path).ok()) {
+            Some(archive) => ImageSource::Archive(archive),
+            None => ImageSource::Executable(command),
+        },
+        None => ImageSource::Build(Box::new(ImageBuild {
+            folder: staged(folder, source.required_text("directory")?)?,
+            file: source.owned_text("dockerFile")?,
+            target: source.owned_text("dockerBuildTarget")?,
+            args: source.text_map("dockerBuildArgs")?,
+            contexts: source.text_map("dockerBuildContexts")?,
+            ssh: source.owned_text("dockerBuildSsh")?,
+            secrets: source.text_map("dockerBuildSecrets")?,
+            network: source.owned_text("networkMode")?,
+            platform: source.owned_text("platform")?,
+            outputs: source.texts("dockerOutputs")?,
+            cache_from: source.object_list("cacheFrom")?.iter().map(read_cache).collect::<Result<_>>()?,
+            cache_to: source.object("cacheTo")?.as_ref().map(read_cache).transpose()?,
+            cache_disabled: source.flag("cacheDisabled")?.unwrap_or(false),
+        })),
+    };
+    let destinations = read_map(asset, "destinations", |to| {
+        Ok(ImageDestination {
+            repository: to.required_text("repositoryName")?.to_owned(),
+            tag: to.required_text("imageTag")?.to_owned(),
+            access: read_access(to)?,
+        })
+    })?;
+    Ok(ImageAsset { display_name: asset.owned_text("displayName")?, source, destinations })
+}
+
+fn read_command(source: &Fields<'_>) -> Result<Option<Vec<String>>> {
+    Ok(Some(source.texts("executable")?).filter(|command| !command.is_empty()))
+}
+
+/// Returns the path of the archive if a command runs `docker load`, directly or in a shell. The shell's script may get the path
+/// as its first argument, after a name for the shell (`sh -c '… "$1"' name path`).
+fn loaded_archive(command: &[String]) -> Option<&str> {
+    let words = command.iter().flat_map(|argument| argument.split_whitespace());
+    let mut words = words.skip_while(|word| *word != "load").skip(1);
+    let path = match words.next()? {
+        "-i" | "--input" => words.next()?,
+        word => word.strip_prefix("--input=")?,
+    };
+    match path.trim_matches(['"', '\'']) {
+        "$1" | "${1}" => command.get(4).map(String::as_str),
+        path => Some(path),
+    }
+}
+
+fn read_cache(fields: &Fields<'_>) -> Result<ImageCache> {
+    Ok(ImageCache { kind: fields.required_text("type")?.to_owned(), params: fields.text_map("params")? })
+}
+
+fn read_access(to: &Fields<'_>) -> Result<Access> {
+    Ok(Access {
+        region: to.owned_text("region")?,
+        role: to.owned_text("assumeRoleArn")?,
+        external_id: to.owned_text("assumeRoleExternalId")?,
+    })
+}
+
+/// Resolves the path of an asset. Without staging, or if it skips the bundling of its stack, CDK leaves it outside of the assembly.
+fn staged(folder: &str, path: &str) -> Result<String> {
+    resolve(folder, path).map_err(|error| {
+        let synth = NextCommand::synth(None);
+        error.hint(format!(
+            "this asset was not copied into the assembly; synthesize all stacks with {synth}, which copies their assets unless `staging` is turned off"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::error::Code;
+
+    fn parse(value: &serde_json::Value) -> Result<AssetManifest> {
+        AssetManifest::parse(value.to_string().as_bytes(), "assembly-Stage/S.assets.json")
+    }
+
+    #[test]
+    fn every_field_of_an_asset_manifest_is_read() {
+        let to = json!({
+            "bucketName": "b-${AWS::AccountId}", "objectKey": "k.zip", "region": "eu-west-1",
+            "assumeRoleArn": "arn", "assumeRoleExternalId": "x",
+        });
+        let manifest = parse(&json!({
+            "version": "54.0.0",
+            "files": {
+                "t": {"source": {"path": "S.template.json", "packaging": "file"}, "destinations": {"here": to}},
+                "z": {"displayName": "Code", "source": {"path": "../asset.1", "packaging": "zip"}, "destinations": {}},
+                "e": {"source": {"executable": ["make", "it"]}, "destinations": {}},
+            },
+            "dockerImages": {
+                "i": {
+                    "source": {
+                        "directory": "../asset.2", "dockerFile": "F", "dockerBuildTarget": "t",
+                        "dockerBuildArgs": {"A": "1"}, "platform": "linux/arm64", "networkMode": "host",
+                        "cacheFrom": [{"type": "registry", "params": {"ref": "r"}}], "cacheDisabled": true,
+                    },
+                    "destinations": {"here": {"repositoryName": "r", "imageTag": "v"}},
+                },
+            },
+            "later": 1,
+        }))
+        .unwrap();
+        let zip = FileSource::Path { path: "asset.1".into(), packaging: Packaging::Zip };
+        assert_eq!(manifest.files["z"].source, zip);
+        assert_eq!(manifest.files["e"].source, FileSource::Executable(vec!["make".into(), "it".into()]));
+        let destination = &manifest.files["t"].destinations["here"];
+        assert_eq!((destination.key.as_str(), destination.access.role.as_deref()), ("k.zip", Some("arn")));
+        let ImageSource::Build(build) = &manifest.images["i"].source else { panic!() };
+        assert_eq!((build.folder.as_str(), build.platform.as_deref()), ("asset.2", Some("linux/arm64")));
+        assert_eq!(build.cache_from[0].params["ref"], "r");
+    }
+
+    #[test]
+    fn an_image_in_an_archive_is_recognized_by_the_command_that_loads_it() {
+        let shell = r#"docker load -i asset.1.tar | tail -n 1 | sed "s/Loaded image[^:]*: //g""#;
+        let table: &[(&[&str], Option<&str>)] = &[
+            (&["sh", "-c", shell], Some("assembly-Stage/asset.1.tar")),
+            (&["sh", "-c", "podman load --input='../asset.1.tar'"], Some("asset.1.tar")),
+            (&["docker", "load", "--input", "a/b.tar"], Some("assembly-Stage/a/b.tar")),
+            (
+                &["sh", "-c", r#"docker load -i "$1" | tail -n 1"#, "name", "a b.tar"],
+                Some("assembly-Stage/a b.tar"),
+            ),
+            (&["sh", "-c", r#"docker load -i "$1""#], None),
+            (&["docker", "load"], None),
+            (&["docker", "load", "-i", "../../home/me/image.tar"], None),
+            (&["./build-image.sh"], None),
+        ];
+        for (command, archive) in table {
+            let image = json!({"source": {"executable": command}, "destinations": {}});
+            let manifest = parse(&json!({"version": "54.0.0", "dockerImages": {"i": image}})).unwrap();
+            let expected = match archive {
+                Some(path) => ImageSource::Archive((*path).to_owned()),
+                None => ImageSource::Executable(command.iter().map(|word| (*word).to_owned()).collect()),
+            };
+            assert_eq!(manifest.images["i"].source, expected);
+        }
+    }
+
+    #[test]
+    fn f5_a_wrong_field_of_an_asset_manifest_is_named() {
+        let file =
+            |source: serde_json::Value| json!({"version": "1.0.0", "files": {"f": {"source": source}}});
+        let table = [
+            (json!({}), Code::InvalidAssembly, "`version`"),
+            (json!({"version": "99.0.0"}), Code::UnsupportedAssemblyVersion, "99.0.0"),
+            (json!({"version": "1.0.0", "files": {"f": {}}}), Code::InvalidAssembly, "`files.f.source`"),
+            (file(json!({})), Code::InvalidAssembly, "`files.f.source.path`"),
+            (
+                file(json!({"path": "a", "packaging": "tar"})),
+                Code::InvalidAssembly,
+                "`files.f.source.packaging`",
+            ),
+            (file(json!({"path": "../../a"})), Code::UnsafeAssemblyPath, "../../a"),
+        ];
+        for (manifest, code, named) in table {
+            let error = parse(&manifest).unwrap_err();
+            assert_eq!(error.code(), code, "{manifest}");
+            assert!(error.message().contains(named), "{error}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads the names of the outputs and exports that CDK makes when a stack refers to a resource of another one.
+
+use std::collections::BTreeMap;
+
+use crate::address::ResourceAddress;
+use crate::template::analysis::account_readers::READ_BY_OTHERS;
+
+/// The length of the hash at the end of a logical id.
+const HASH: usize = 8;
+
+/// Returns what follows the prefix in the name of such an output or export, such as `RefQueue4A7E3555425E8BD3`.
+fn expression(name: &str) -> Option<&str> {
+    let own = name.rsplit([':', '~', '.']).next()?;
+    own.strip_prefix("ExportsOutput").or_else(|| own.strip_prefix(READ_BY_OTHERS))
+}
+
+pub fn is_automatic(name: &str) -> bool {
+    expression(name).is_some()
+}
+
+/// Says what such an output or export holds, for example "the ARN of Data/Orders". `paths` has the construct paths of its
+/// stack by logical id, as far as they are known.
+pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
+    let expression = expression(name)?;
+    let rest = without_hash(expression).unwrap_or(expression);
+    let Some(target) =
+        rest.strip_prefix("Ref").or_else(|| rest.split_once("FnGetAtt").map(|(_, target)| target))
+    else {
+        return Some("a value".to_owned());
+    };
+    let is_reference = rest.starts_with("Ref");
+    let known =
+        paths.iter().filter(|(id, _)| target.starts_with(id.as_str()) && (!is_reference || target == *id));
+    let (resource, attribute) = match known.max_by_key(|(id, _)| id.len()) {
+        Some((id, path)) => (path.as_str(), target.get(id.len()..)?),
+        None if is_reference => (without_hash(target).unwrap_or(target), ""),
+        None => {
+            split_at_hash(target).unwrap_or_else(|| (target.strip_suffix("Arn").unwrap_or(target), "Arn"))
+        }
+    };
+    Some(match attribute {
+        _ if !is_reference && !target.ends_with(attribute) => format!("an attribute of {resource}"),
+        "" => format!("the name or id of {resource}"),
+        "Arn" | "ARN" => format!("the ARN of {resource}"),
+        nested if nested.starts_with("Outputs") => format!("an output of {resource}"),
+        other => format!("the {other} of {resource}"),
+    })
+}
+
+fn without_hash(id: &str) -> Option<&str> {
+    let (name, hash) = id.split_at_checked(id.len().checked_sub(HASH)?)?;
+    (!name.is_empty() && hash.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F'))).then_some(name)
+}
+
+/// Splits a logical id from the attribute that follows it. The name of an attribute begins with a capital and a small letter.
+fn split_at_hash(target: &str) -> Option<(&str, &str)> {
+    (HASH..target.len()).find_map(|end| {
+        let (id, attribute) = target.split_at_checked(end)?;
+        let mut letters = attribute.chars();
+        let begins_word = letters.next()?.is_ascii_uppercase() && letters.next()?.is_ascii_lowercase();
+        (begins_word || attribute.starts_with("ARN") || attribute.starts_with("DNS"))
+            .then_some((without_hash(id)?, attribute))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_automatic_export_is_called_by_its_resource_and_attribute() {
+        let paths = BTreeMap::from([("OrdersA9B65338".into(), "Data/Orders".to_owned())]);
+        let table = [
+            ("Data:ExportsOutputFnGetAttOrdersA9B65338Arn0B2E8F1C", Some("the ARN of Data/Orders")),
+            ("ExportsOutputRefOrdersA9B653381A2B3C4D", Some("the name or id of Data/Orders")),
+            (
+                "Data:ExportsOutputFnGetAttDb5D02A0A9EndpointAddress0B2E8F1C",
+                Some("the EndpointAddress of Db"),
+            ),
+            ("Data:ExportsOutputFnGetAttCDNDEADBEEFArn0B2E8F1C", Some("the ARN of CDN")),
+            ("PublishOutputRefQueue4A7E35551A2B3C4D", Some("the name or id of Queue")),
+            ("Data:ExportsOutputFnGetAttPlainArn0B2E8F1C", Some("the ARN of Plain")),
+            ("Data:ExportsOutputFnGetAttPlainId0B2E8F1C", Some("an attribute of PlainId")),
+            ("Data:ExportsOutputü", Some("a value")),
+            ("Net-VpcId", None),
+        ];
+        for (name, expected) in table {
+            assert_eq!(in_words(name, &paths).as_deref(), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Finds the constructs for which the resources of a stack stand.
+
+use crate::address::{ResourceAddress, StackPath};
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::metadata::Metadata;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Construct {
+    /// The path as people know it, such as `Dev/Api/Reports/Store`.
+    pub path: String,
+    /// Where the app creates the construct, as `file:line:column`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+}
+
+/// Returns the construct path in the `Metadata` of a resource.
+pub(crate) fn path_in(metadata: &Value) -> Option<&str> {
+    metadata["aws:cdk:path"].as_str()
+}
+
+/// Leaves out the names that CDK gives to the main resource of a construct.
+pub fn shortened(path: &str) -> &str {
+    let path = path.strip_suffix("/Resource").unwrap_or(path);
+    path.strip_suffix("/Default").unwrap_or(path)
+}
+
+/// Returns the place of the first frame of a stack trace that belongs to the app.
+pub(super) fn source_in(trace: &Value) -> Option<String> {
+    let mut places = trace.as_array()?.iter().filter_map(Value::as_str).filter_map(|frame| {
+        let place = frame
+            .strip_suffix(')')
+            .and_then(|frame| frame.split_once(" ("))
+            .map_or(frame, |(_, place)| place);
+        (place.contains(':') && place.ends_with(|last: char| last.is_ascii_digit())).then_some(place)
+    });
+    places
+        .find(|place| !["node_modules", "node:", "jsii-"].iter().any(|other| place.contains(other)))
+        .map(str::to_owned)
+}
+
+/// Returns the constructs by the ids of their resources. `templates` are those of a stack by their paths.
+pub(crate) fn of_stack<'t>(
+    templates: impl Iterator<Item = (&'t StackPath, &'t [u8])>,
+    metadata: &Metadata,
+) -> BTreeMap<ResourceAddress, Construct> {
+    let mut constructs = BTreeMap::new();
+    for (nested, template) in templates {
+        let template: Value = serde_json::from_slice(template).unwrap_or_default();
+        for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+            // Nested stacks may have the same logical ids, and the metadata does not tell them apart.
+            let listed = metadata
+                .paths
+                .get(logical_id)
+                .filter(|paths| paths.len() == 1)
+                .and_then(|paths| paths.first());
+            let Some(path) = path_in(&resource["Metadata"]).or(listed.map(String::as_str)) else { continue };
+            let source = [path, shortened(path)].iter().find_map(|path| metadata.sources.get(*path)).cloned();
+            constructs
+                .insert(nested.join(logical_id), Construct { path: shortened(path).to_owned(), source });
+        }
+    }
+    constructs
+}
+
+/// Returns the ids of the resources in constructs that the metadata excludes from moves.
+pub(crate) fn do_not_refactor(
+    constructs: &BTreeMap<ResourceAddress, Construct>,
+    metadata: &Metadata,
+) -> Vec<ResourceAddress> {
+    let is_marked = |Construct { path, .. }: &Construct| {
+        let is_below = |marked: &str| path.strip_prefix(marked).is_some_and(|rest| rest.starts_with('/'));
+        metadata.do_not_refactor.iter().any(|marked| shortened(marked) == path || is_below(marked))
+    };
+    constructs.iter().filter(|(_, construct)| is_marked(construct)).map(|(id, _)| id.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_resource_is_known_by_its_path_and_the_line_of_the_app() {
+        let trace = [
+            "new Table (/app/node_modules/aws-cdk-lib/table.js:1:9)",
+            "...aws-cdk-lib...",
+            "new Api (/app (2)/api.ts:21:5)",
+        ];
+        let metadata = json!({
+            "/Dev/Api/Store": [{"type": "aws:cdk:creationStack", "data": trace}],
+            "/Dev/Api/Jobs/Resource": [{"type": "aws:cdk:logicalId", "data": "Jobs"}],
+            "/Dev/Api/A": [{"type": "aws:cdk:logicalId", "data": "Twice"}],
+            "/Dev/Api/B": [{"type": "aws:cdk:logicalId", "data": "Twice"}],
+        });
+        let metadata = Metadata::parse(metadata.to_string().as_bytes(), "metadata.json").unwrap();
+        let store = json!({"Metadata": {"aws:cdk:path": "Dev/Api/Store/Resource"}});
+        let template = json!({"Resources": {"Store": store, "Jobs": {}, "Twice": {}}}).to_string();
+        assert_eq!(
+            json!(of_stack([(&"Inner".into(), template.as_bytes())].into_iter(), &metadata)),
+            json!({"Inner~Jobs": {"path": "Dev/Api/Jobs"}, "Inner~Store": {"path": "Dev/Api/Store", "source": "/app (2)/api.ts:21:5"}})
+        );
+    }
+}

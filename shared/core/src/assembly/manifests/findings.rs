@@ -1,0 +1,67 @@
+//! Lists what the annotations and the validation plugins of an app say about its stacks, as far as the CDK CLI fails for that.
+
+use serde_json::Value;
+
+use super::metadata::{Level, Metadata};
+use super::tree::AssemblyStack;
+use super::validation::{REPORT, is_within, items, text, violating_paths};
+use crate::assembly::stacks::bundling::Documents;
+use crate::json::to_utf8;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Whether the CLI may refuse these stacks. This is also true for a document that cannot be read.
+    pub has_errors: bool,
+    /// What it refuses with `--strict`.
+    pub warnings: Vec<String>,
+}
+
+impl Findings {
+    pub fn of(stacks: &[&AssemblyStack], document: Documents<'_>) -> Self {
+        let mut findings = Self::default();
+
+        for AssemblyStack { artifact, .. } in stacks {
+            findings.add_annotations(&artifact.metadata);
+            let Some(path) = &artifact.metadata_file else { continue };
+            match Metadata::parse(&to_utf8(document(path).unwrap_or_default()), path) {
+                Ok(metadata) => findings.add_annotations(&metadata),
+                Err(_) => findings.has_errors = true,
+            }
+        }
+
+        if let Some(report) = document(REPORT) {
+            match serde_json::from_slice(&to_utf8(report)) {
+                Ok(report) => findings.add_report(&report, stacks),
+                Err(_) => findings.has_errors = true,
+            }
+        }
+        findings
+    }
+
+    fn add_annotations(&mut self, metadata: &Metadata) {
+        for annotation in &metadata.annotations {
+            match annotation.level {
+                Level::Error => self.has_errors = true,
+                Level::Warning => {
+                    self.warnings.push(format!("{}: {}", annotation.construct, annotation.text));
+                }
+            }
+        }
+    }
+
+    fn add_report(&mut self, report: &Value, stacks: &[&AssemblyStack]) {
+        let is_meant = |path: &&str| stacks.iter().any(|stack| is_within(path, &stack.artifact.display_name));
+
+        for plugin in items(&report["pluginReports"]) {
+            self.has_errors |= plugin["conclusion"] != "success";
+
+            for violation in
+                items(&plugin["violations"]).iter().filter(|found| found["severity"] == "warning")
+            {
+                for path in violating_paths(violation).filter(is_meant) {
+                    self.warnings.push(format!("/{path}: {}", text(&violation["description"])));
+                }
+            }
+        }
+    }
+}

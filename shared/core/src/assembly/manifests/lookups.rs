@@ -1,0 +1,217 @@
+//! Decides which stacks a context lookup without a result concerns.
+//!
+//! CDK gives the app a dummy value for such a lookup, and lists it in the manifest without its stack. A stack is refused unless the
+//! assembly shows that the lookup is that of another one, and that its dummy value has stayed there.
+
+use std::collections::BTreeSet;
+
+use memchr::memmem;
+use serde_json::Value;
+
+use super::manifest::MissingContext;
+use super::tree::{Assembly, AssemblyStack};
+use crate::assembly::stacks::selection::MAX_LISTED;
+use crate::error::{Code, Error, Result};
+use crate::json;
+use crate::text::several;
+
+/// The dummy values of aws-cdk-lib by context provider. A manifest lacks those of a VPC, and an older one lacks all.
+const DUMMY_VALUES: [(&str, &str); 5] = [
+    ("ami", "ami-1234"),
+    ("availability-zones", "dummy1a dummy1b dummy1c"),
+    ("hosted-zone", "DUMMY"),
+    ("security-group", "sg-12345678"),
+    (
+        "vpc-provider",
+        "vpc-12345 s-12345 s-67890 p-12345 p-67890 rtb-12345s rtb-67890s rtb-12345p rtb-57890p 1.2.3.4/5 dummy1a dummy1b",
+    ),
+];
+
+/// What the documents of a stack say about its lookups.
+pub(crate) struct Traces<'d> {
+    /// Its templates and asset manifests.
+    pub documents: Vec<&'d [u8]>,
+    /// If the CDK CLI has tried a lookup in vain, the construct that has made it reports an error.
+    pub has_errors: bool,
+}
+
+impl Traces<'_> {
+    fn has_dummy_of(&self, lookup: &MissingContext) -> bool {
+        lookup.dummy_values.iter().any(|dummy| self.documents.iter().any(|text| has_word(text, dummy)))
+    }
+}
+
+fn has_word(text: &[u8], word: &str) -> bool {
+    let is_letter = |position: Option<usize>| {
+        position.and_then(|position| text.get(position)).is_some_and(u8::is_ascii_alphanumeric)
+    };
+    memmem::find_iter(text, word)
+        .any(|start| !is_letter(start.checked_sub(1)) && !is_letter(Some(start + word.len())))
+}
+
+/// Returns the texts by which a template shows that it has the dummy value of a lookup. `props` is the field of the manifest.
+pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for (_, values) in DUMMY_VALUES.iter().filter(|(name, _)| *name == provider) {
+        found.extend(values.split(' ').map(str::to_owned));
+    }
+    if let Some(name) = props["parameterName"].as_str() {
+        found.insert(format!("dummy-value-for-{name}"));
+    }
+
+    // A dummy value also has real parts, such as the name of a zone, or a default that other stacks may use as well.
+    for text in json::strings(&props["dummyValue"]).filter(|text| looks_made_up(text)) {
+        // Constructs take an ARN apart, and put it together in another form.
+        let last_part = text.rsplit('/').next().filter(|_| text.starts_with("arn:"));
+        found.insert(last_part.unwrap_or(text).to_owned());
+    }
+    found.remove("");
+    found
+}
+
+fn looks_made_up(text: &str) -> bool {
+    let has_mark = ["dummy", "DUMMY", "-1234", "1234abcd", "xxxx"].iter().any(|mark| text.contains(mark));
+    has_mark || text.starts_with("TEST") && text != "TEST"
+}
+
+/// Returns the stacks that may have made a lookup: those in its account and region, or all if the app has none there.
+fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&'a AssemblyStack> {
+    let mut owners: Vec<&AssemblyStack> =
+        assembly.stacks.iter().filter(|stack| stack.missing.contains(lookup)).collect();
+
+    let is_there = |stack: &&AssemblyStack| stack.artifact.environment == lookup.environment;
+    if lookup.environment.account.is_some() && owners.iter().any(is_there) {
+        owners.retain(is_there);
+    }
+    owners
+}
+
+/// Returns the stacks whose traces [`check`] needs for a stack.
+pub(crate) fn stacks_to_read<'a>(assembly: &'a Assembly, stack: &AssemblyStack) -> Vec<&'a AssemblyStack> {
+    let mut stacks = Vec::new();
+    for lookup in &stack.missing {
+        let owners = possible_owners(assembly, lookup);
+        if owners.iter().any(|owner| is_same(owner, stack)) {
+            stacks.extend(owners);
+        }
+    }
+    stacks
+}
+
+fn is_same(one: &AssemblyStack, other: &AssemblyStack) -> bool {
+    one.folder == other.folder && one.artifact.id == other.artifact.id
+}
+
+/// Refuses the selected stacks if one of them has, or may have, a dummy value.
+pub(crate) fn check<'d>(
+    assembly: &Assembly,
+    selected: &[&AssemblyStack],
+    traces_of: impl Fn(&AssemblyStack) -> Traces<'d>,
+) -> Result<()> {
+    let mut keys = BTreeSet::new();
+    for stack in selected.iter().filter(|stack| !stack.missing.is_empty()) {
+        let own = traces_of(stack);
+
+        for lookup in &stack.missing {
+            let owners = possible_owners(assembly, lookup);
+            let may_be_owner = owners.iter().any(|owner| is_same(owner, stack));
+            // A dummy value in another stack proves nothing, because this one may have branched on the same lookup.
+            let is_of_other_stack =
+                || !own.has_errors && owners.iter().any(|owner| traces_of(owner).has_errors);
+
+            if own.has_dummy_of(lookup) || may_be_owner && !is_of_other_stack() {
+                keys.insert(lookup.key.as_str());
+            }
+        }
+    }
+    if keys.is_empty() {
+        return Ok(());
+    }
+
+    let shown: Vec<&str> = keys.iter().copied().take(MAX_LISTED).collect();
+    let listed = shown.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
+    Err(Error::new(
+        Code::MissingContext,
+        format!("the assembly was synthesized without {}: {listed}", several(keys.len(), "context value")),
+    )
+    .hint(
+        "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, synthesize and \
+         upload again",
+    )
+    .detail("keys", shown))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::assembly::source::open;
+    use crate::assembly::testing::{ACCOUNT, Documents, manifest, request, stack};
+
+    /// Returns whether `Dev` is refused while `Prod` is in `account`, where a VPC is missing. A stack is given as the value in its
+    /// template. With the value `error`, it also reports one.
+    fn refuses_dev(dev: &str, prod: &str, account: &str) -> bool {
+        let mut app = Documents::default();
+        let mut artifacts = json!({});
+        for (name, value, account) in [("Dev", dev, ACCOUNT), ("Prod", prod, account)] {
+            let template = format!("{name}.json");
+            let metadata = format!("{name}.metadata.json");
+            artifacts[name] = stack(&[]);
+            artifacts[name]["environment"] = json!(format!("aws://{account}/us-east-1"));
+            artifacts[name]["properties"]["templateFile"] = json!(template);
+            artifacts[name]["additionalMetadataFile"] = json!(metadata);
+
+            let kind = if value == "error" { "aws:cdk:error" } else { "aws:cdk:info" };
+            let resource = json!({ "Type": "AWS::SQS::Queue", "Properties": { "QueueName": value } });
+            app = app
+                .with(&template, &json!({ "Resources": { "Q": resource } }))
+                .with(&metadata, &json!({ "/Vpc": [{ "type": kind, "data": "not found" }] }));
+        }
+
+        let mut manifest = manifest(&artifacts);
+        let props = json!({ "account": account, "region": "us-east-1" });
+        manifest["missing"] = json!([{ "key": "vpc", "provider": "vpc-provider", "props": props }]);
+        match open(&app.with("manifest.json", &manifest), request(&["Dev"])) {
+            Ok(_) => false,
+            Err(error) if error.code() == Code::MissingContext => true,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    #[test]
+    fn a_stack_is_refused_unless_the_lookup_is_that_of_another_one() {
+        let other_account = "999999999999";
+        let table = [
+            ("real", "real", other_account, false),
+            ("vpc-1234567", "vpc-12345", other_account, false),
+            ("vpc-12345", "vpc-12345", other_account, true),
+            ("real", "error", ACCOUNT, false),
+            ("real", "vpc-12345", ACCOUNT, true),
+            ("real", "real", ACCOUNT, true),
+            ("error", "error", ACCOUNT, true),
+            ("p-67890", "error", ACCOUNT, true),
+        ];
+        for (dev, prod, account, is_refused) in table {
+            assert_eq!(refuses_dev(dev, prod, account), is_refused, "{dev} {prod} {account}");
+        }
+    }
+
+    #[test]
+    fn only_the_made_up_parts_of_a_dummy_value_count() {
+        let role = "arn:${Token[AWS.Partition.3]}:iam::123456789012:role/DUMMY_ARN";
+        let table = [
+            ("hosted-zone", json!({ "dummyValue": { "Id": "DUMMY", "Name": "example.com" } }), "DUMMY"),
+            ("ssm", json!({ "parameterName": "/size", "dummyValue": "small" }), "dummy-value-for-/size"),
+            ("cc-api-provider", json!({ "dummyValue": [{ "Arn": role }] }), "DUMMY_ARN"),
+            (
+                "cc-api-provider",
+                json!({ "dummyValue": [{ "Id": "TEST", "Arn": "TESTARN", "Port": "5432" }] }),
+                "TESTARN",
+            ),
+        ];
+        for (provider, props, expected) in table {
+            assert_eq!(Vec::from_iter(dummy_values(provider, &props)), [expected]);
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! The metadata of a stack's artifact contains the messages that constructs left during synthesis.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::constructs::source_in;
+use crate::assembly::fields::{Fields, parse_json};
+use crate::error::{Code, Result};
+
+/// A message that a construct left with `Annotations.of(…)`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Annotation {
+    pub level: Level,
+    /// The path of the construct, such as `/Stack/Bucket`.
+    pub construct: String,
+    pub text: String,
+}
+
+/// The severity of an annotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    Warning,
+    Error,
+}
+
+/// The metadata of a construct or a resource that excludes it from moves.
+pub(crate) const DO_NOT_REFACTOR: &str = "aws:cdk:do-not-refactor";
+
+/// The part of a stack's metadata that a deploy needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Metadata {
+    pub annotations: Vec<Annotation>,
+    /// The tags of the stack as pairs of key and value. CDK 1 wrote them here, before they became a property
+    /// of the artifact.
+    pub stack_tags: Vec<(String, String)>,
+    /// The paths of constructs with an asset of the legacy synthesizer, which writes no asset manifest.
+    pub legacy_assets: Vec<String>,
+    /// The paths of the constructs by their logical ids.
+    pub paths: BTreeMap<String, BTreeSet<String>>,
+    /// Where the app creates the constructs, by their paths.
+    pub sources: BTreeMap<String, String>,
+    /// The paths of the constructs that are marked with `DO_NOT_REFACTOR`.
+    pub do_not_refactor: Vec<String>,
+}
+
+impl Metadata {
+    /// Parses the file that `additionalMetadataFile` of an artifact names. It maps the path of a construct to
+    /// a list of entries.
+    pub fn parse(bytes: &[u8], path: &str) -> Result<Self> {
+        let document = format!("the metadata file `{path}`");
+        let value = parse_json(bytes, Code::InvalidAssembly, &document)?;
+        Ok(Self::read(&Fields::root(&value, Code::InvalidAssembly, &document)?))
+    }
+
+    /// Reads `{construct: [{type, data}]}`. It ignores entries of another form, because other programs may
+    /// write them.
+    pub(crate) fn read(fields: &Fields<'_>) -> Self {
+        let mut metadata = Self::default();
+        for (construct, entries) in fields.iter() {
+            for entry in entries.as_array().into_iter().flatten() {
+                let kind = entry.get("type").and_then(Value::as_str);
+                let data = entry.get("data");
+                match kind.unwrap_or_default() {
+                    "aws:cdk:error" => metadata.add_annotation(Level::Error, construct, data),
+                    "aws:cdk:warning" => metadata.add_annotation(Level::Warning, construct, data),
+                    "aws:cdk:stack-tags" => {
+                        metadata.stack_tags.extend(
+                            data.and_then(Value::as_array).into_iter().flatten().filter_map(read_tag),
+                        );
+                    }
+                    "aws:cdk:creationStack" => metadata.add_source(construct, data),
+                    "aws:cdk:logicalId" => {
+                        let paths = metadata
+                            .paths
+                            .entry(data.and_then(Value::as_str).unwrap_or_default().to_owned())
+                            .or_default();
+                        paths.insert(construct.trim_start_matches('/').to_owned());
+                        metadata.add_source(construct, entry.get("trace"));
+                    }
+                    "aws:cdk:asset" => metadata.legacy_assets.push(construct.to_owned()),
+                    DO_NOT_REFACTOR if data.is_some_and(|data| *data == true) => {
+                        metadata.do_not_refactor.push(construct.trim_start_matches('/').to_owned());
+                    }
+                    _ => {}
+                }
+            }
+        }
+        metadata
+    }
+
+    /// Adds the metadata from another document about the same stack. An annotation that is in both is added
+    /// once.
+    pub fn merge(&mut self, other: Self) {
+        for annotation in other.annotations {
+            if !self.annotations.contains(&annotation) {
+                self.annotations.push(annotation);
+            }
+        }
+        self.stack_tags.extend(other.stack_tags);
+        self.legacy_assets.extend(other.legacy_assets);
+        self.paths.extend(other.paths);
+        self.sources.extend(other.sources);
+        self.do_not_refactor.extend(other.do_not_refactor);
+    }
+
+    fn add_source(&mut self, construct: &str, trace: Option<&Value>) {
+        self.sources.extend(
+            trace.and_then(source_in).map(|source| (construct.trim_start_matches('/').to_owned(), source)),
+        );
+    }
+
+    fn add_annotation(&mut self, level: Level, construct: &str, data: Option<&Value>) {
+        let text = match data {
+            Some(Value::String(text)) => text.clone(),
+            Some(other) => other.to_string(),
+            None => String::new(),
+        };
+        self.annotations.push(Annotation { level, construct: construct.to_owned(), text });
+    }
+}
+
+/// Reads a tag. CDK writes `key` or `Key`, depending on its version.
+fn read_tag(item: &Value) -> Option<(String, String)> {
+    let part = |lower: &str, upper: &str| item.get(lower).or_else(|| item.get(upper)).and_then(Value::as_str);
+    Some((part("key", "Key")?.to_owned(), part("value", "Value")?.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn entries_of_unknown_types_or_forms_are_ignored() {
+        let file = json!({
+            "/S": [
+                {"type": "aws:cdk:stack-tags", "data": [{"Key": "a", "Value": "1"}, {"key": "b", "value": "2"}, 7]},
+                {"type": "aws:cdk:logicalId", "data": "X"},
+            ],
+            "/S/A": [{"type": "aws:cdk:error", "data": "no"}, {"type": "aws:cdk:warning", "data": {"why": 1}}],
+            "/S/B": [{"type": "aws:cdk:asset", "data": {}}, {"data": 1}, 3],
+            "/S/C": "odd",
+        });
+        let metadata = Metadata::parse(file.to_string().as_bytes(), "S.metadata.json").unwrap();
+        assert_eq!(metadata.stack_tags, [("a".into(), "1".into()), ("b".into(), "2".into())]);
+        assert_eq!(metadata.legacy_assets, ["/S/B"]);
+        let texts: Vec<_> =
+            metadata.annotations.iter().map(|note| (note.level, note.text.as_str())).collect();
+        assert_eq!(texts, [(Level::Error, "no"), (Level::Warning, "{\"why\":1}")]);
+    }
+
+    #[test]
+    fn f5_a_metadata_file_that_does_not_parse_is_named() {
+        let error = Metadata::parse(b"{", "S.metadata.json").unwrap_err();
+        assert_eq!(error.code(), Code::InvalidAssembly);
+        assert!(error.message().contains("`S.metadata.json`"), "{error}");
+    }
+}

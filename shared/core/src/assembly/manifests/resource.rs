@@ -1,0 +1,189 @@
+//! Finds one resource in an assembly, by its construct path or its logical id.
+
+use std::sync::Arc;
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::asset_manifest::AssetManifest;
+use super::constructs::{of_stack, shortened};
+use super::metadata::Metadata;
+use super::tree::{Assembly, AssemblyStack};
+use crate::address::{ResourceAddress, StackPath};
+use crate::assembly::archive::path::folder;
+use crate::assembly::stacks::selection::pseudo;
+use crate::assembly::templates::nested::nested_template_paths;
+use crate::error::{Code, Error, Result};
+use crate::json::to_utf8;
+use crate::name::RecordKey;
+use crate::template::{ParameterSources, partial};
+
+/// How deep stacks may be nested. Templates that name each other would have no end.
+const DEEPEST: usize = 32;
+
+/// These stand in where nothing names the account or the region.
+pub(crate) const SOME_ACCOUNT: &str = "000000000000";
+pub(crate) const SOME_REGION: &str = "us-east-1";
+
+/// The template of a stack or of a nested stack.
+#[derive(Clone, Debug, Default)]
+pub struct DeclaredTemplate {
+    /// The name of the root stack, and its account and region if the app gives it those.
+    pub stack: String,
+    pub account: Option<String>,
+    pub region: Option<String>,
+    /// The values that the manifest gives to the parameters of the root stack.
+    pub parameters: IndexMap<String, String>,
+    /// The logical ids of the nested stacks, as in `Child~Grandchild`. It is empty for the root stack.
+    pub path: StackPath,
+    pub document: Value,
+    pub manifests: Vec<AssetManifest>,
+}
+
+/// A resource as an assembly declares it.
+#[derive(Clone, Debug)]
+pub struct DeclaredResource {
+    /// In a nested stack, the logical ids of the stacks come first, as in `Child~Queue`.
+    pub id: ResourceAddress,
+    /// The construct path, or else the stack and the id.
+    pub name: String,
+    /// The templates of the whole app, and the position of its own among them.
+    pub templates: Arc<[DeclaredTemplate]>,
+    pub position: usize,
+}
+
+impl DeclaredResource {
+    pub fn template(&self) -> &DeclaredTemplate {
+        &self.templates[self.position]
+    }
+
+    pub fn type_name(&self) -> &str {
+        self.declaration()["Type"].as_str().unwrap_or_default()
+    }
+
+    pub fn properties(&self) -> &Value {
+        &self.declaration()["Properties"]
+    }
+
+    fn declaration(&self) -> &Value {
+        &self.template().document["Resources"][self.id.logical_id().as_str()]
+    }
+}
+
+/// Reads a document of the assembly.
+pub(crate) type ReadFile<'f> = &'f dyn Fn(&str) -> Option<Vec<u8>>;
+
+/// Returns the only resource of these types that is called `wanted`. If there is none, the only one below the construct with this
+/// path counts.
+///
+/// Fails with `InvalidInput`, and names the resources that could be meant.
+pub fn find(
+    assembly: &Assembly,
+    file: ReadFile<'_>,
+    types: &[&str],
+    wanted: &str,
+) -> Result<DeclaredResource> {
+    let mut all = Vec::new();
+    let mut templates = Vec::new();
+    for stack in &assembly.stacks {
+        all.extend(of_types(stack, file, types, &mut templates)?);
+    }
+    let path = shortened(wanted.trim_matches('/'));
+    let is_called = |resource: &&DeclaredResource| {
+        let in_stack = format!("{}/{}", templates[resource.position].stack, resource.id);
+        [resource.name.as_str(), &resource.id, &resource.id.logical_id(), &in_stack].contains(&path)
+    };
+    let mut found: Vec<&DeclaredResource> = all.iter().filter(is_called).collect();
+    if found.is_empty() {
+        found.extend(
+            all.iter().filter(|resource| {
+                resource.name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'))
+            }),
+        );
+    }
+    let (message, meant) = match found.as_slice() {
+        [one] => return Ok(DeclaredResource { templates: templates.into(), ..(*one).clone() }),
+        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all.iter().collect()),
+        _ => (format!("`{wanted}` matches several resources"), found),
+    };
+    let names: Vec<&str> = meant.iter().map(|resource| resource.name.as_str()).take(20).collect();
+    let error = Error::new(Code::InvalidInput, message);
+    Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
+}
+
+/// Returns the resources of these types in a stack, and adds its templates to `templates`. The caller has to give the complete
+/// list of templates to the resource that it chooses.
+fn of_types(
+    stack: &AssemblyStack,
+    file: ReadFile<'_>,
+    types: &[&str],
+    templates: &mut Vec<DeclaredTemplate>,
+) -> Result<Vec<DeclaredResource>> {
+    let read = |path: &str| {
+        let missing = || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
+        file(path).map(to_utf8).ok_or_else(missing)
+    };
+
+    let artifact = &stack.artifact;
+    let manifests = stack.asset_manifests.iter().map(|path| AssetManifest::parse(&read(path)?, path));
+    let manifests = manifests.collect::<Result<Vec<_>>>()?;
+    let mut metadata = artifact.metadata.clone();
+    if let Some(path) = &artifact.metadata_file {
+        metadata.merge(Metadata::parse(&read(path)?, path)?);
+    }
+
+    let mut found = Vec::new();
+    let mut unread = vec![(StackPath::ROOT, artifact.template.clone())];
+    while let Some((nested, path)) = unread.pop() {
+        let bytes = read(&path)?;
+        if nested.depth() < DEEPEST {
+            let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
+            unread.extend(inner.into_iter().map(|(logical_id, path)| (nested.child(&logical_id), path)));
+        }
+
+        let constructs = of_stack([(&nested, bytes.as_slice())].into_iter(), &metadata);
+        let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
+        let document = without_loops(&document, stack).unwrap_or(document);
+        for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
+            if types.iter().any(|type_name| resource["Type"] == *type_name) {
+                let id = nested.join(logical_id);
+                // If a nested stack has the same logical id, the shortest of their paths is that outside of it.
+                let paths = if nested.is_empty() { metadata.paths.get(logical_id) } else { None };
+                let shortest = paths
+                    .into_iter()
+                    .flatten()
+                    .min_by_key(|path| path.len())
+                    .map(|path| shortened(path).to_owned());
+                let path = constructs.get(&id).map(|construct| construct.path.clone()).or(shortest);
+                found.push(DeclaredResource {
+                    name: path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
+                    id,
+                    templates: Arc::default(),
+                    position: templates.len(),
+                });
+            }
+        }
+
+        templates.push(DeclaredTemplate {
+            stack: artifact.name.clone(),
+            account: artifact.environment.account.clone(),
+            region: artifact.environment.region.clone(),
+            parameters: artifact.parameters.clone(),
+            path: nested,
+            document,
+            manifests: manifests.clone(),
+        });
+    }
+    Ok(found)
+}
+
+/// Expands the loops of a template with the defaults of its parameters, so that the resources in them have logical ids.
+fn without_loops(document: &Value, stack: &AssemblyStack) -> Option<Value> {
+    let environment = &stack.artifact.environment;
+    let key =
+        RecordKey::parse(&stack.artifact.name, environment.region.as_deref().unwrap_or(SOME_REGION)).ok()?;
+    let account = environment.account.as_deref().unwrap_or(SOME_ACCOUNT).parse().ok()?;
+    partial::without_loops(document.as_object()?, &pseudo(&key, &account, &[]), |template| {
+        partial::known_parameters(template, &ParameterSources::default())
+    })
+}

@@ -1,0 +1,620 @@
+//! This module selects the stacks that a run deploys, and sorts them by their dependencies (requirements T14, E13).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::glob::glob_matches;
+use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use super::selection::MAX_LISTED;
+use crate::address::StackPath;
+use crate::assembly::input::StackValues;
+use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
+use crate::error::{Code, Error, Result, nearest};
+use crate::name::{Account, ExportName, RecordKey, Region, StackName};
+use crate::next_command::NextCommand;
+use crate::template::Links;
+
+/// What the input of a run says about the selection of stacks.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The requested stacks: names, display names, artifact ids or globs (see [`glob_matches`]). An empty
+    /// list means every stack of the account.
+    pub stacks: Vec<String>,
+    /// Whether to leave out the stacks on which the requested ones depend.
+    pub exclusively: bool,
+    /// The region for stacks that do not name one.
+    pub region: Region,
+    /// The account in which cdkd is installed.
+    pub account: Account,
+    /// The parameters of the run. The names of exports may contain their values.
+    pub parameters: StackValues,
+    /// Whether the run only publishes assets. Then the files that templates include are not read.
+    pub publish_only: bool,
+    pub exporters: Exporters,
+}
+
+/// Which stacks are selected only because a selected stack imports one of their exports by its name (requirement E13).
+#[derive(Clone, Debug)]
+pub enum Exporters {
+    All,
+    /// Those that have one of these exports, which do not exist yet.
+    OfMissing(BTreeSet<AppExport>),
+}
+
+impl Exporters {
+    /// The CDK CLI selects none of them.
+    pub const NONE: Self = Self::OfMissing(BTreeSet::new());
+
+    fn include(&self, export: &AppExport) -> bool {
+        match self {
+            Self::All => true,
+            Self::OfMissing(missing) => missing.contains(export),
+        }
+    }
+}
+
+/// An export in the template of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AppExport {
+    pub producer: RecordKey,
+    pub name: ExportName,
+}
+
+/// A stack that the run deploys, with its place in the order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StackToDeploy {
+    /// The index of the stack in [`Assembly::stacks`].
+    pub index: usize,
+    pub key: RecordKey,
+    /// Whether the stack was not requested, but is needed by a requested one.
+    pub included_as_dependency: bool,
+    /// The stacks of the run that have to be deployed before this one, without those that follow from the
+    /// dependencies of others.
+    pub dependencies: Vec<RecordKey>,
+    /// The stacks of the account that its manifest names as dependencies.
+    pub depends_on: BTreeSet<RecordKey>,
+    /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
+    pub producers_in_other_accounts: Vec<usize>,
+    pub exports: BTreeSet<ExportName>,
+}
+
+/// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
+/// Then it adds the stacks whose exports the selected templates import.
+#[derive(Clone, Debug)]
+pub(crate) struct StackSelector {
+    pub assembly: Assembly,
+    request: Request,
+    /// The stacks that the input names, as indices in [`Assembly::stacks`].
+    requested: BTreeSet<usize>,
+    /// The requested stacks and those on which they depend.
+    selected: BTreeSet<usize>,
+    /// The imports, exports and output reads of every stack whose template has been read.
+    links: BTreeMap<usize, Links>,
+    pub notices: Vec<String>,
+    /// See [`Selection::expected_exports`](crate::assembly::Selection::expected_exports).
+    pub expected_exports: BTreeSet<AppExport>,
+}
+
+impl StackSelector {
+    /// Selects the requested stacks, and those on which they depend according to the manifests.
+    ///
+    /// Fails with `StackNotFound`, with `WrongAccount` if a name matches only stacks of other accounts, and
+    /// as [`include_exporters`](Self::include_exporters).
+    pub fn start(assembly: Assembly, request: Request) -> Result<Self> {
+        let mut notices = Vec::new();
+        let requested = if request.stacks.is_empty() {
+            every_stack(&assembly, &request, &mut notices)?
+        } else {
+            requested_stacks(&assembly, &request, &mut notices)?
+        };
+        let selected = requested.clone();
+        let mut selector = Self {
+            assembly,
+            request,
+            requested,
+            selected,
+            links: BTreeMap::new(),
+            notices,
+            expected_exports: BTreeSet::new(),
+        };
+        selector.include_manifest_dependencies();
+        selector.check_records()?;
+        Ok(selector)
+    }
+
+    /// The stacks that are selected so far, as indices in [`Assembly::stacks`].
+    pub fn selected(&self) -> impl Iterator<Item = usize> {
+        self.selected.iter().copied()
+    }
+
+    /// Whether the links of a stack are known, because its template has been read.
+    pub(crate) fn has_links(&self, index: usize) -> bool {
+        self.links.contains_key(&index)
+    }
+
+    /// Stores the imports, exports and output reads of a stack.
+    pub(crate) fn set_links(&mut self, index: usize, links: Links) {
+        self.links.insert(index, links);
+    }
+
+    /// The key of the stack's record. Returns `None` if the name or the region of the stack is not valid.
+    pub fn key(&self, index: usize) -> Option<RecordKey> {
+        record_key(self.assembly.stacks.get(index)?, &self.request).ok()
+    }
+
+    /// Returns the stacks whose templates have to be read because they may export what a selected stack
+    /// imports. The list is empty if the selected stacks export everything that is imported, which is always
+    /// true for imports that CDK itself creates.
+    pub(crate) fn possible_exporters(&self) -> Vec<usize> {
+        if self.request.exclusively {
+            return Vec::new();
+        }
+        let unresolved = self.unresolved_imports();
+        let regions: BTreeSet<&Region> = unresolved.iter().map(|(_, key, _)| &key.region).collect();
+        let others =
+            (0..self.assembly.stacks.len()).filter(|n| !self.selected.contains(n) && !self.has_links(*n));
+        others
+            .filter(|n| self.key_in_own_account(*n).is_some_and(|key| regions.contains(&key.region)))
+            .collect()
+    }
+
+    /// Adds the [`Exporters`] of what the selected stacks import, and the stacks on which those
+    /// depend. Returns whether it added any exporter. If so, the templates of the added stacks have to be
+    /// read, and this function has to be called again.
+    ///
+    /// Fails with `AmbiguousStack` if two selected stacks have the same name and region, and with
+    /// `InvalidAssembly` if a name or region is not valid.
+    pub(crate) fn include_exporters(&mut self) -> Result<bool> {
+        if self.request.exclusively {
+            return Ok(false);
+        }
+        let mut exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
+        for (&n, links) in self.links.iter().filter(|(n, _)| !self.selected.contains(n)) {
+            let Some(key) = self.key_in_own_account(n) else { continue };
+            for export in &links.exports {
+                exporters.entry((key.region.clone(), export)).or_default().push(n);
+            }
+        }
+        let mut found = BTreeSet::new();
+        let mut expected = BTreeSet::new();
+        let mut notices = Vec::new();
+        for (consumer, key, export) in self.unresolved_imports() {
+            let all = exporters.get(&(key.region, export)).cloned().unwrap_or_default();
+            // Several stages may have a stack that exports the name. Then the one in the stage of the
+            // consumer is meant.
+            let in_same_stage: Vec<usize> =
+                all.iter().copied().filter(|n| self.folder(*n) == self.folder(consumer)).collect();
+            let by = self.label(consumer);
+            match if in_same_stage.is_empty() { &all } else { &in_same_stage }.as_slice() {
+                [] => {}
+                [one] => {
+                    let Some(producer) = self.key(*one) else { continue };
+                    let of_producer = AppExport { producer, name: export.into() };
+                    if !self.request.exporters.include(&of_producer) {
+                        expected.insert(of_producer);
+                        continue;
+                    }
+
+                    found.insert(*one);
+                    notices.push(format!(
+                        "stack {} is included: {by} imports `{export}` from it",
+                        self.label(*one)
+                    ));
+                }
+                several => {
+                    let labels: Vec<String> = several.iter().map(|n| self.label(*n)).collect();
+                    notices.push(format!(
+                        "{by} imports `{export}`, which {} export; none of them is included",
+                        labels.join(" and ")
+                    ));
+                }
+            }
+        }
+        let has_new = !found.is_empty();
+        self.selected.extend(found);
+        self.expected_exports = expected;
+        for notice in notices {
+            add_notice(&mut self.notices, notice);
+        }
+        self.include_manifest_dependencies();
+        self.check_records()?;
+        Ok(has_new)
+    }
+
+    /// Sorts the selected stacks. Each one comes after the stacks on which it depends according to the
+    /// manifests, after those whose exports it imports, and after those whose outputs it reads. It also comes after those whose SSM
+    /// parameters it reads, unless these depend on it.
+    ///
+    /// Fails with `CircularDependency` or `InvalidAssembly`.
+    pub fn finish(&self) -> Result<Vec<StackToDeploy>> {
+        let order = sort_into_levels(&self.dependencies(), &self.selected).map_err(|circle| {
+            let names: Vec<String> = circle.iter().map(|n| self.label(*n)).collect();
+            Error::new(
+                Code::CircularDependency,
+                format!("stacks depend on each other in a cycle: {}", names.join(" → ")),
+            )
+            .hint(
+                "remove one of these dependencies in the app: a declared one (`addDependency`), an import of \
+                 an export, or a read of an output",
+            )
+            .detail("circle", names)
+        })?;
+        let to_deploy = |index: &usize| {
+            let stack = self.assembly.stacks.get(*index)?;
+            let dependencies = order
+                .dependencies
+                .get(index)
+                .into_iter()
+                .flatten()
+                .filter_map(|dependency| self.key(*dependency))
+                .collect();
+            let included_as_dependency = !self.requested.contains(index);
+            Some(record_key(stack, &self.request).map(|key| StackToDeploy {
+                index: *index,
+                key,
+                included_as_dependency,
+                dependencies,
+                depends_on:
+                    stack.dependencies.iter().filter_map(|other| self.key_in_own_account(*other)).collect(),
+                producers_in_other_accounts: self.producers_in_other_accounts(*index, stack),
+                exports: self.links.get(index).map(|links| links.exports.clone()).unwrap_or_default(),
+            }))
+        };
+        order.levels.iter().flatten().filter_map(to_deploy).collect()
+    }
+
+    fn producers_in_other_accounts(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
+        let is_needed = |other: &usize| {
+            let Some(account) = foreign_account(&self.assembly, &self.request, *other) else { return false };
+            let mut read =
+                self.links.get(&index).into_iter().flat_map(|links| &links.outputs_of_other_accounts);
+            stack.dependencies.contains(other)
+                || read.any(|(of, key)| of.as_str() == account && self.key(*other).as_ref() == Some(key))
+        };
+        (0..self.assembly.stacks.len()).filter(is_needed).collect()
+    }
+
+    /// Returns the dependencies of every stack, from the manifests and from the templates.
+    fn dependencies(&self) -> Dependencies {
+        let mut dependencies: Dependencies = self
+            .assembly
+            .stacks
+            .iter()
+            .enumerate()
+            .map(|(n, stack)| (n, stack.dependencies.iter().copied().collect()))
+            .collect();
+        let keys: BTreeMap<usize, RecordKey> =
+            self.selected.iter().filter_map(|n| Some((*n, self.key(*n)?))).collect();
+        let stacks: BTreeMap<&RecordKey, usize> = keys.iter().map(|(n, key)| (key, *n)).collect();
+        let exporters = self.by_name(&keys, |links| &links.exports);
+        for (n, key) in &keys {
+            let Some(links) = self.links.get(n) else { continue };
+            let imported = links
+                .imports
+                .iter()
+                .filter_map(|name| exporters.get(&(&key.region, name.as_str())))
+                .flatten();
+            let read = links.outputs.iter().filter_map(|source| stacks.get(source));
+            // A stack that imports from itself is refused elsewhere.
+            dependencies
+                .entry(*n)
+                .or_default()
+                .extend(imported.chain(read).filter(|dependency| *dependency != n));
+        }
+        add_without_circles(&mut dependencies, self.parameter_reads(&keys));
+        dependencies
+    }
+
+    /// Returns the selected stacks that read an SSM parameter, each with one that makes it.
+    fn parameter_reads(&self, keys: &BTreeMap<usize, RecordKey>) -> Vec<(usize, usize)> {
+        let makers = self.by_name(keys, |links| &links.parameters);
+        let mut reads = Vec::new();
+        for (n, key) in keys {
+            for name in self.links.get(n).into_iter().flat_map(|links| &links.read_parameters) {
+                let makers = makers.get(&(&key.region, name.as_str()));
+                reads.extend(makers.into_iter().flatten().map(|maker| (*n, *maker)));
+            }
+        }
+        reads
+    }
+
+    /// Returns the selected stacks by region and by the names in one of their lists.
+    fn by_name<'a, Name: AsRef<str> + 'a>(
+        &'a self,
+        keys: &'a BTreeMap<usize, RecordKey>,
+        names: fn(&Links) -> &BTreeSet<Name>,
+    ) -> BTreeMap<(&'a Region, &'a str), Vec<usize>> {
+        let mut found: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (n, key) in keys {
+            for name in self.links.get(n).into_iter().flat_map(names) {
+                found.entry((&key.region, name.as_ref())).or_default().push(*n);
+            }
+        }
+        found
+    }
+
+    /// Returns the imports of selected stacks that no other selected stack exports, each with the consumer's
+    /// index, the key of its record and the name of the export.
+    fn unresolved_imports(&self) -> Vec<(usize, RecordKey, &str)> {
+        let keys: BTreeMap<usize, RecordKey> =
+            self.selected.iter().filter_map(|n| Some((*n, self.key(*n)?))).collect();
+        let exporters = self.by_name(&keys, |links| &links.exports);
+        let mut unresolved = Vec::new();
+        for (n, key) in &keys {
+            for import in self.links.get(n).into_iter().flat_map(|links| &links.imports) {
+                let by = exporters.get(&(&key.region, import.as_str()));
+                if !by.is_some_and(|by| by.iter().any(|exporter| exporter != n)) {
+                    unresolved.push((*n, key.clone(), import.as_str()));
+                }
+            }
+        }
+        unresolved
+    }
+
+    /// The key of the stack's record. Returns `None` if the stack belongs to another account.
+    pub(crate) fn key_in_own_account(&self, index: usize) -> Option<RecordKey> {
+        let is_own = foreign_account(&self.assembly, &self.request, index).is_none();
+        if is_own { self.key(index) } else { None }
+    }
+
+    fn folder(&self, index: usize) -> Option<&str> {
+        self.assembly.stacks.get(index).map(|stack| stack.folder.as_str())
+    }
+
+    fn label(&self, index: usize) -> String {
+        self.assembly.stacks.get(index).map(AssemblyStack::label).unwrap_or_default()
+    }
+
+    /// Adds the stacks on which the selected ones depend according to the manifests, as the CDK CLI does.
+    fn include_manifest_dependencies(&mut self) {
+        if self.request.exclusively {
+            return;
+        }
+        let mut to_visit: Vec<usize> = self.selected().collect();
+        while let Some(consumer) = to_visit.pop() {
+            let Some(by) = self.assembly.stacks.get(consumer) else { continue };
+            for &producer in &by.dependencies {
+                let Some(stack) = self.assembly.stacks.get(producer) else { continue };
+                if self.selected.contains(&producer) {
+                    continue;
+                }
+                let label = stack.label();
+                let by = by.label();
+                if let Some(account) = foreign_account(&self.assembly, &self.request, producer) {
+                    let notice = format!(
+                        "stack {label}, which {by} depends on, is left out: it belongs to account {account}"
+                    );
+                    add_notice(&mut self.notices, notice);
+                    continue;
+                }
+                add_notice(&mut self.notices, format!("stack {label} is included: {by} depends on it"));
+                self.selected.insert(producer);
+                to_visit.push(producer);
+            }
+        }
+    }
+
+    /// Checks the names and regions of the selected stacks, and that no two of them have the same record.
+    fn check_records(&self) -> Result<()> {
+        let mut records: BTreeMap<RecordKey, Vec<&AssemblyStack>> = BTreeMap::new();
+        for stack in self.selected.iter().filter_map(|n| self.assembly.stacks.get(*n)) {
+            records.entry(record_key(stack, &self.request)?).or_default().push(stack);
+        }
+        check_unique(&records)
+    }
+}
+
+/// Returns the stage of a stack, if the patterns name nothing in that stage. The CDK command line tool would not deploy it then.
+pub(crate) fn unnamed_stage(
+    assembly: &Assembly,
+    patterns: &[String],
+    stack: &AssemblyStack,
+) -> Option<String> {
+    if stack.folder.is_empty() {
+        return None;
+    }
+    let (stage, _) = stack.artifact.display_name.rsplit_once('/')?;
+    let named =
+        patterns.iter().filter(|pattern| *pattern != "*").flat_map(|pattern| find_stacks(assembly, pattern));
+    (!named.filter_map(|n| assembly.stacks.get(n)).any(|other| other.folder == stack.folder))
+        .then(|| stage.to_owned())
+}
+
+/// Finds the stacks that a name or glob names. A name is compared with stack names first, then with display
+/// names, then with artifact ids. A glob that contains `/` is compared with display names only. Any other
+/// glob is compared with stack names and artifact ids too, so that `*` matches every stack at any depth. A leading `/`
+/// makes a name a display name.
+pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
+    let all = |matches: &dyn Fn(&AssemblyStack) -> bool| -> Vec<usize> {
+        assembly.stacks.iter().enumerate().filter(|(_, stack)| matches(stack)).map(|(n, _)| n).collect()
+    };
+    let exact = [
+        all(&|stack| stack.artifact.name == pattern),
+        all(&|stack| stack.artifact.display_name == pattern.strip_prefix('/').unwrap_or(pattern)),
+        all(&|stack| stack.artifact.id == pattern),
+    ];
+    if let Some(found) = exact.into_iter().find(|found| !found.is_empty()) {
+        return found;
+    }
+    if !pattern.contains(['*', '?']) {
+        return Vec::new();
+    }
+    let path = pattern.contains('/');
+    all(&|AssemblyStack { artifact, .. }| {
+        glob_matches(pattern, &artifact.display_name)
+            || !path && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
+    })
+}
+
+/// Returns the name for which [`find_stacks`] finds only this stack. Its construct path may be the name of another one in AWS.
+pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
+    let path = &stack.artifact.display_name;
+    let is_namesake =
+        |other: &AssemblyStack| other.artifact.name == *path && other.artifact.display_name != *path;
+    if assembly.stacks.iter().any(is_namesake) { format!("/{path}") } else { path.clone() }
+}
+
+/// Creates the error for a name that no stack of the assembly has. Its hint contains the most similar name
+/// and lists the stacks.
+pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
+    let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
+    let names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
+    let listed = list(&labels);
+    let hint = match nearest(pattern, names) {
+        Some(similar) => format!("did you mean `{similar}`? The assembly has {listed}"),
+        None => format!("the assembly has {listed}"),
+    };
+    let names: Vec<&str> =
+        assembly.stacks.iter().take(MAX_LISTED).map(|stack| stack.artifact.name.as_str()).collect();
+    Error::new(Code::StackNotFound, format!("no stack of the assembly matches `{pattern}`"))
+        .hint(hint)
+        .detail("stack", pattern)
+        .detail("stacks", names)
+}
+
+fn list(labels: &[String]) -> String {
+    let shown = labels.get(..MAX_LISTED).unwrap_or(labels).join(", ");
+    match labels.len().checked_sub(MAX_LISTED) {
+        Some(more) if more > 0 => format!("{shown} and {more} more"),
+        _ => shown,
+    }
+}
+
+/// Selects all stacks of the assembly that belong to the run's account.
+fn every_stack(assembly: &Assembly, request: &Request, notices: &mut Vec<String>) -> Result<BTreeSet<usize>> {
+    if assembly.stacks.is_empty() {
+        return Err(Error::new(Code::StackNotFound, "the assembly has no stacks")
+            .hint("upload the `cdk.out` of an app with a stack"));
+    }
+    let all: Vec<usize> = (0..assembly.stacks.len()).collect();
+    keep_own_account(assembly, request, &all, notices)
+        .ok_or_else(|| wrong_account(assembly, request, &all, "every stack of the assembly"))
+}
+
+/// Selects the stacks that the input names.
+fn requested_stacks(
+    assembly: &Assembly,
+    request: &Request,
+    notices: &mut Vec<String>,
+) -> Result<BTreeSet<usize>> {
+    let mut selected = BTreeSet::new();
+    let mut errors = Vec::new();
+    for pattern in &request.stacks {
+        let found = find_stacks(assembly, pattern);
+        if found.is_empty() {
+            errors
+                .push(nested_stack_requested(pattern).unwrap_or_else(|| stack_not_found(assembly, pattern)));
+        } else if let Some(own) = keep_own_account(assembly, request, &found, notices) {
+            selected.extend(own);
+        } else {
+            errors.push(wrong_account(assembly, request, &found, &format!("stack `{pattern}`")));
+        }
+    }
+    Error::all(errors)?;
+    Ok(selected)
+}
+
+/// Creates the error for the name of a nested stack, which cannot be deployed by itself (requirement E8).
+fn nested_stack_requested(pattern: &str) -> Option<Error> {
+    let (parent, _) = StackPath::split_stack_name(pattern);
+    if parent == pattern {
+        return None;
+    }
+
+    Some(
+        Error::new(Code::InvalidInput, format!("`{pattern}` is a nested stack of `{parent}`"))
+            .hint(format!("deploy `{parent}`, which deploys its nested stacks too")),
+    )
+}
+
+/// Returns the stacks of `found` that belong to the run's account, and adds a notice for each of the others.
+/// Returns `None` if none belongs to it.
+fn keep_own_account(
+    assembly: &Assembly,
+    request: &Request,
+    found: &[usize],
+    notices: &mut Vec<String>,
+) -> Option<BTreeSet<usize>> {
+    let (own, others): (Vec<usize>, Vec<usize>) =
+        found.iter().partition(|n| foreign_account(assembly, request, **n).is_none());
+    if own.is_empty() {
+        return None;
+    }
+    for n in others {
+        if let (Some(stack), Some(account)) = (assembly.stacks.get(n), foreign_account(assembly, request, n))
+        {
+            add_notice(
+                notices,
+                format!("stack {} is left out: it belongs to account {account}", stack.label()),
+            );
+        }
+    }
+    Some(own.into_iter().collect())
+}
+
+/// The account of a stack, if it is not the run's.
+fn foreign_account<'a>(assembly: &'a Assembly, request: &Request, n: usize) -> Option<&'a str> {
+    let account = assembly.stacks.get(n)?.artifact.environment.account.as_deref()?;
+    (account != request.account.as_str()).then_some(account)
+}
+
+fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], subject: &str) -> Error {
+    let accounts: BTreeSet<&str> =
+        found.iter().filter_map(|n| foreign_account(assembly, request, *n)).collect();
+    let listed = accounts.iter().copied().collect::<Vec<_>>().join(", ");
+    Error::new(
+        Code::WrongAccount,
+        format!("{subject} belongs to account {listed}; this cdkd deploys to {}", request.account),
+    )
+    .hint(format!(
+        "start the run in that account's cdkd, as {} does, or synthesize with this account as `env.account`",
+        NextCommand::deploy()
+    ))
+    .detail("accounts", accounts.into_iter().collect::<Vec<_>>())
+}
+
+fn add_notice(notices: &mut Vec<String>, notice: String) {
+    if !notices.contains(&notice) {
+        notices.push(notice);
+    }
+}
+
+/// The key of the record under which a stack is deployed.
+fn record_key(stack: &AssemblyStack, request: &Request) -> Result<RecordKey> {
+    let in_assembly = |error: Error| {
+        Error::new(Code::InvalidAssembly, format!("stack {}: {}", stack.label(), error.message()))
+            .hint("correct the stack's name or `env.region` in the app")
+    };
+    // The records of nested stacks have a `~` in their names.
+    let name = stack.artifact.name.parse::<StackName>().map_err(in_assembly)?;
+    if name.parent().is_some() {
+        return Err(Error::new(
+            Code::InvalidAssembly,
+            format!("stack {}: the name of a stack cannot contain `~`", stack.label()),
+        ));
+    }
+    let region = match &stack.artifact.environment.region {
+        Some(region) => region.parse().map_err(in_assembly)?,
+        None => request.region.clone(),
+    };
+    Ok(RecordKey::new(name, region))
+}
+
+/// Refuses two stacks that would have the same record.
+fn check_unique(records: &BTreeMap<RecordKey, Vec<&AssemblyStack>>) -> Result<()> {
+    let Some((key, stacks)) = records.iter().find(|(_, stacks)| stacks.len() > 1) else {
+        return Ok(());
+    };
+    let paths: Vec<&str> = stacks.iter().map(|stack| stack.artifact.display_name.as_str()).collect();
+    let listed = paths.iter().map(|path| format!("`{path}`")).collect::<Vec<_>>().join(", ");
+    Err(Error::new(
+        Code::AmbiguousStack,
+        format!("the assembly has several stacks `{}` in {}: {listed}", key.stack, key.region),
+    )
+    .hint("name one of them by its display name or artifact id")
+    .detail("stack", key.stack.as_str())
+    .detail("region", key.region.as_str())
+    .detail("candidates", paths))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,397 @@
+//! The selected stacks of a run, with all documents that a deploy needs. An
+//! [`AssemblyReader`](crate::assembly::AssemblyReader) returns them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use super::select::AppExport;
+use crate::address::{ResourceAddress, StackPath};
+use crate::assembly::input::{DeployInput, StackValues};
+use crate::assembly::manifests::asset_manifest::AssetManifest;
+use crate::assembly::manifests::constructs::Construct;
+use crate::assembly::manifests::manifest::TemplateFacts;
+use crate::assembly::templates::nested::NestedTemplate;
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::{Account, ExportName, LogicalId, RecordKey, Region, StackName};
+use crate::resource_types;
+use crate::template::analysis::account_readers::admitting_cdkd;
+use crate::template::{NestedStack, ParameterSources, PseudoParameters, Template, nest};
+
+/// The stacks that a run deploys.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Selection {
+    /// The stacks in the order of [`levels`](Self::levels): producers before their consumers.
+    pub stacks: Vec<SelectedStack>,
+    /// Notices about stacks that were included or left out though the input does not say so.
+    pub notices: Vec<String>,
+    /// The warnings that constructs left during synthesis.
+    pub warnings: Vec<String>,
+    /// All stacks that the app has in the account, also those that are not selected.
+    pub app: BTreeSet<RecordKey>,
+    /// The construct paths of those stacks.
+    pub stack_paths: BTreeMap<RecordKey, String>,
+    /// Those of them that are not selected, each with its stage.
+    pub unselected: BTreeMap<RecordKey, String>,
+    /// The exports of those stacks that the selected ones import, and that therefore have to exist already.
+    pub expected_exports: BTreeSet<AppExport>,
+}
+
+/// A stack that the run deploys, with its documents. All paths are canonical.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SelectedStack {
+    /// The id of the artifact.
+    pub id: String,
+    pub name: StackName,
+    /// The path of the construct.
+    pub display_name: String,
+    pub account: Account,
+    pub region: Region,
+    /// Whether the stack was not requested, but is needed by a requested one.
+    pub included_as_dependency: bool,
+    pub template_path: String,
+    /// The template with the bytes that the assembly has. It is a JSON object.
+    pub template: Vec<u8>,
+    pub facts: TemplateFacts,
+    /// The templates of the stacks nested in this one, by their paths (see [`crate::state::tree`]). Parents
+    /// come before their children.
+    pub nested: IndexMap<StackPath, NestedTemplate>,
+    /// The parameters in the manifest. Those in the input of the run take precedence (requirement T15).
+    pub parameters: IndexMap<String, String>,
+    pub tags: IndexMap<String, String>,
+    pub termination_protection: bool,
+    pub notification_arns: Vec<String>,
+    /// Whether the app says which topics are notified, if only that there are none.
+    pub declares_topics: bool,
+    /// The role that CloudFormation would use. It contains placeholders.
+    pub execution_role: Option<String>,
+    /// The address to which the CDK CLI would upload the template. It contains placeholders.
+    pub template_url: Option<String>,
+    /// The stacks of this selection that have to be deployed before this one, without those that follow from
+    /// the dependencies of others.
+    pub dependencies: Vec<RecordKey>,
+    /// The stacks of the account on which the app makes this one depend, whether or not they are selected.
+    pub depends_on: BTreeSet<RecordKey>,
+    /// The stacks of other accounts on which it depends, as indices in the assembly.
+    pub producers_in_other_accounts: Vec<usize>,
+    /// The names that the stack and its nested stacks export, as far as the templates tell.
+    pub exports: BTreeSet<ExportName>,
+    pub asset_manifests: Vec<AssetManifest>,
+    /// The constructs that have assets of the legacy synthesizer.
+    pub legacy_assets: Vec<String>,
+    /// The constructs by the ids of their resources, as far as the assembly says.
+    pub constructs: BTreeMap<ResourceAddress, Construct>,
+    /// The ids of the resources that the metadata excludes from moves.
+    pub do_not_refactor: Vec<ResourceAddress>,
+    /// The folder of the stage in the assembly. It is empty outside of stages.
+    pub stage: String,
+    /// The stage of the stack, if the input names no stack in it.
+    pub unnamed_stage: Option<String>,
+}
+
+impl Selection {
+    /// Groups the stacks into levels. Each stack is one level above the highest of those on which it depends.
+    /// Stacks in the same level can be deployed in any order.
+    pub fn levels(&self) -> Vec<Vec<&SelectedStack>> {
+        let mut depths: BTreeMap<RecordKey, usize> = BTreeMap::new();
+        let mut levels: Vec<Vec<&SelectedStack>> = Vec::new();
+        for stack in &self.stacks {
+            let levels_of_dependencies = stack.dependencies.iter().filter_map(|key| depths.get(key));
+            let depth = levels_of_dependencies.max().map_or(0, |depth| depth + 1);
+            depths.insert(stack.key(), depth);
+            match levels.get_mut(depth) {
+                Some(level) => level.push(stack),
+                None => levels.push(vec![stack]),
+            }
+        }
+        levels
+    }
+
+    /// Adds stacks of other assemblies. `producers` says from which stacks each one imports. These dependencies count where they
+    /// concern an added stack, unless they would close a circle.
+    ///
+    /// Never fails in practice, as [`Self::leave_out`].
+    pub fn add(
+        &mut self,
+        added: Vec<SelectedStack>,
+        producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    ) -> Result<()> {
+        let first = self.stacks.len();
+        self.stacks.extend(added);
+        self.order_from(first, producers)
+    }
+
+    /// Lets stacks wait for these others, unless that would close a circle.
+    pub fn order(&mut self, producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>) -> Result<()> {
+        self.order_from(0, producers)
+    }
+
+    /// Adds the dependencies that concern the stacks from the position `first` on.
+    fn order_from(
+        &mut self,
+        first: usize,
+        producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    ) -> Result<()> {
+        let (positions, mut dependencies) = self.dependencies();
+        let mut more = Vec::new();
+        // An added stack is there for the new values, so its own dependencies come first.
+        for (n, stack) in self.stacks.iter().enumerate().rev() {
+            let needs =
+                producers.get(&stack.key()).into_iter().flatten().filter_map(|key| positions.get(key));
+            more.extend(needs.filter(|need| n >= first || **need >= first).map(|need| (n, *need)));
+        }
+        add_without_circles(&mut dependencies, more);
+        self.sort(&dependencies, &(0..self.stacks.len()).collect())
+    }
+
+    /// Returns the position of each stack, and the dependencies between these positions.
+    fn dependencies(&self) -> (BTreeMap<RecordKey, usize>, Dependencies) {
+        let positions: BTreeMap<RecordKey, usize> =
+            self.stacks.iter().enumerate().map(|(n, stack)| (stack.key(), n)).collect();
+        let of = |stack: &SelectedStack| {
+            stack.dependencies.iter().filter_map(|key| positions.get(key)).copied().collect()
+        };
+        let dependencies = self.stacks.iter().map(of).enumerate().collect();
+        (positions, dependencies)
+    }
+
+    /// Removes the stacks for which `out` returns true. A stack that depends on one of them now depends on
+    /// the dependencies of the removed one.
+    ///
+    /// Never fails in practice, because removing stacks cannot create a circle.
+    pub fn leave_out(&mut self, out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
+        let kept = self.stacks.iter().enumerate().filter(|(_, stack)| !out(stack)).map(|(n, _)| n).collect();
+        self.sort(&self.dependencies().1, &kept)
+    }
+
+    /// Keeps the stacks at these positions, in the order of their dependencies.
+    fn sort(&mut self, dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Result<()> {
+        let order = sort_into_levels(dependencies, kept)
+            .map_err(|_| Error::new(Code::InternalError, "the stacks of the run have no order"))?;
+        let keys: Vec<RecordKey> = self.stacks.iter().map(SelectedStack::key).collect();
+        let mut stacks: BTreeMap<usize, SelectedStack> =
+            std::mem::take(&mut self.stacks).into_iter().enumerate().collect();
+        for n in order.levels.iter().flatten() {
+            let Some(mut stack) = stacks.remove(n) else { continue };
+            let dependencies = order.dependencies.get(n).into_iter().flatten();
+            stack.dependencies =
+                dependencies.filter_map(|dependency| keys.get(*dependency).cloned()).collect();
+            self.stacks.push(stack);
+        }
+        Ok(())
+    }
+}
+
+/// Collects the values of a stack's parameters from the run and from the manifest. Those from the record are
+/// not known yet.
+pub(crate) fn sources(run: IndexMap<String, String>, manifest: IndexMap<String, String>) -> ParameterSources {
+    let text =
+        |map: IndexMap<String, String>| map.into_iter().map(|(name, value)| (name, Value::String(value)));
+    ParameterSources {
+        run: text(run).collect(),
+        manifest: text(manifest).collect(),
+        ..ParameterSources::default()
+    }
+}
+
+/// Returns the pseudo parameters of a stack before its record has been read. Instead of the real stack id
+/// they have one of the same form, because templates split it.
+pub(crate) fn pseudo(key: &RecordKey, account: &Account, notification_arns: &[String]) -> PseudoParameters {
+    let partition = key.region.partition();
+    PseudoParameters {
+        account: account.to_string(),
+        region: key.region.to_string(),
+        partition: partition.name.to_owned(),
+        url_suffix: partition.url_suffix.to_owned(),
+        stack_name: key.stack.to_string(),
+        stack_id: format!(
+            "arn:{}:cloudformation:{}:{account}:stack/{}/00000000-0000-0000-0000-000000000000",
+            partition.name, key.region, key.stack
+        ),
+        notification_arns: notification_arns.to_vec(),
+    }
+}
+
+impl SelectedStack {
+    /// The names by which an input may call the stack: stack name, display name and artifact id.
+    pub fn names(&self) -> [&str; 3] {
+        [self.name.as_str(), &self.display_name, &self.id]
+    }
+
+    /// Takes the tags and the topics that an input gives to all stacks. As in the CDK command line tool, its tags replace those
+    /// of the assembly, and its topics are added.
+    pub fn take_settings(&mut self, input: &DeployInput) {
+        if !input.stack_tags.is_empty() {
+            self.tags = input.stack_tags.clone().into_iter().collect();
+        }
+        let topics: indexmap::IndexSet<&String> =
+            input.notification_arns.iter().chain(&self.notification_arns).collect();
+        self.notification_arns = topics.into_iter().cloned().collect();
+    }
+
+    /// Lets the cdkd of other accounts assume the roles with which CDK wants them to read outputs of the stack.
+    pub fn admit_readers(&mut self) {
+        if let Some(template) = admitting_cdkd(&self.template) {
+            self.template = template;
+        }
+    }
+
+    /// Collects the values of the stack's parameters from the manifest and from `run`, the parameters in the
+    /// input of the run. Those from the record are not known yet.
+    pub fn sources(&self, run: &StackValues) -> ParameterSources {
+        sources(run.for_stack(self.names()), self.parameters.clone())
+    }
+
+    /// Returns the pseudo parameters before the record has been read. Instead of the real stack id they have
+    /// one of the same form.
+    pub fn pseudo(&self) -> PseudoParameters {
+        pseudo(&self.key(), &self.account, &self.notification_arns)
+    }
+
+    /// Whether the templates have a resource. The id of one in a nested stack begins with the path of that stack.
+    pub fn has_resource(&self, address: &ResourceAddress) -> bool {
+        let (path, logical_id) = address.parts();
+        let nested = self.nested.get(&path).map(|nested| &nested.template);
+        let template = if path.is_root() { Some(&self.template) } else { nested };
+        let template = template.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(bytes).ok());
+        template.is_some_and(|template| template["Resources"].get(logical_id.as_str()).is_some())
+    }
+
+    /// The key of the record under which the stack is deployed.
+    pub fn key(&self) -> RecordKey {
+        RecordKey::new(self.name.clone(), self.region.clone())
+    }
+
+    /// Returns a notice if the stack is skipped because it has no resources (requirement T16). The caller has to
+    /// refuse such a stack instead if it is on record.
+    pub fn skipped(&self) -> Option<String> {
+        (!self.facts.has_resources).then(|| format!("stack `{}` has no resources and is skipped", self.name))
+    }
+
+    /// Parses the templates of the nested stacks.
+    ///
+    /// Fails as [`Template::parse`]. The error combines those of all templates.
+    pub fn nested_templates(&self) -> Result<IndexMap<LogicalId, NestedStack>> {
+        let templates = self.nested.iter().map(|(path, nested)| {
+            let name = path.record_key(&self.key()).stack;
+            Ok((path.clone(), Template::parse(&nested.template, name.as_str())?))
+        });
+        Ok(nest(Error::collect(templates)?))
+    }
+
+    /// Returns the templates of the stack and of those nested in it.
+    pub fn all_templates(&self) -> impl Iterator<Item = &[u8]> {
+        let nested = self.nested.values().map(|nested| nested.template.as_slice());
+        nested.chain([self.template.as_slice()])
+    }
+
+    /// Whether the stack, or one nested in it, adds types to the registry of the account. Other stacks of the run may need them.
+    pub fn changes_registry(&self) -> bool {
+        let has_any = |template: &[u8]| {
+            let mut types = resource_types::all().filter(|facts| facts.changes_registry);
+            types.any(|facts| memchr::memmem::find(template, facts.name.as_bytes()).is_some())
+        };
+        self.all_templates().any(has_any)
+    }
+
+    /// The canonical paths of the stack's template and of those of its nested stacks. These templates are
+    /// read from the assembly and not published.
+    pub fn template_paths(&self) -> BTreeSet<String> {
+        let nested = self.nested.values().map(|nested| nested.file.clone());
+        nested.chain([self.template_path.clone()]).collect()
+    }
+
+    /// Refuses assets of the legacy synthesizer (`UnsupportedAsset`, requirement A12).
+    pub fn check_synthesizer(&self) -> Result<()> {
+        let legacy = self.facts.legacy_asset_parameters.iter().chain(&self.legacy_assets);
+        let legacy: Vec<&str> = legacy.map(String::as_str).take(MAX_LISTED).collect();
+        if !self.asset_manifests.is_empty() || legacy.is_empty() {
+            return Ok(());
+        }
+        Err(Error::new(
+            Code::UnsupportedAsset,
+            "the stack has assets of the legacy synthesizer, which passes them in parameters \
+             `AssetParameters…` instead of an asset manifest",
+        )
+        .hint(
+            "synthesize with `DefaultStackSynthesizer`: remove `LegacyStackSynthesizer` and the context \
+             value `aws-cdk:newStyleStackSynthesis: false` from the app",
+        )
+        .place(&TemplateLocation::stack(self.name.as_str()))
+        .detail("assets", legacy))
+    }
+}
+
+/// How many items a message lists at most.
+pub(crate) const MAX_LISTED: usize = 20;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::assembly::source::open;
+    use crate::assembly::testing::{app, levels, linked_app, request, stack};
+
+    #[test]
+    fn t16_a_stack_without_resources_is_skipped_with_a_notice() {
+        let source = app(&json!({"S": stack(&[])})).with("t.json", &json!({"Outputs": {}}));
+        let selection = open(&source, request(&[])).unwrap();
+        assert_eq!(selection.stacks[0].skipped().unwrap(), "stack `S` has no resources and is skipped");
+        assert_eq!(open(&app(&json!({"S": stack(&[])})), request(&[])).unwrap().stacks[0].skipped(), None);
+    }
+
+    #[test]
+    fn t16_dependencies_through_a_skipped_stack_stay() {
+        let table: &[(&[&str], &str, &str)] = &[
+            (&["A needs:B", "B needs:C empty", "C"], "C|B<C|A<B", "C|A<C"),
+            (&["A needs:B needs:D", "B needs:C empty", "C", "D needs:C"], "C|B<C D<C|A<B,D", "C|D<C|A<D"),
+            (&["A needs:B", "B needs:C empty", "C empty"], "C|B<C|A<B", "A"),
+            (&["A empty"], "A", ""),
+        ];
+        for (stacks, before, after) in table {
+            let mut selection = open(&linked_app(stacks), request(&[])).unwrap();
+            assert_eq!(levels(&selection), *before);
+            selection.leave_out(|stack| stack.skipped().is_some()).unwrap();
+            assert_eq!(levels(&selection), *after, "{stacks:?}");
+        }
+    }
+
+    #[test]
+    fn a_hundred_stacks_have_few_dependencies() {
+        let chain: Vec<String> = (0..100).map(|n| format!("S{n} imports:e{} exports:e{n}", n + 1)).collect();
+        let layers: Vec<String> = (0..100)
+            .map(|n| {
+                let imports =
+                    (0..n / 10 * 10).map(|dependency| format!("imports:e{dependency}")).collect::<Vec<_>>();
+                format!("S{n} exports:e{n} {}", imports.join(" "))
+            })
+            .collect();
+        for (stacks, depth, most) in [(chain, 100, 1), (layers, 10, 10)] {
+            let stacks: Vec<&str> = stacks.iter().map(String::as_str).collect();
+            let selection = open(&linked_app(&stacks), request(&[])).unwrap();
+            assert_eq!((selection.stacks.len(), selection.levels().len()), (100, depth));
+            assert_eq!(selection.stacks.iter().map(|stack| stack.dependencies.len()).max(), Some(most));
+        }
+    }
+
+    #[test]
+    fn a12_assets_of_the_legacy_synthesizer_are_refused() {
+        let parameters = json!({
+            "Resources": {"A": {}},
+            "Parameters": {"AssetParameters12S3Bucket34": {"Type": "String"}},
+        });
+        let mut annotated = stack(&[]);
+        annotated["metadata"] = json!({"/S/Code": [{"type": "aws:cdk:asset", "data": {}}]});
+        for source in
+            [app(&json!({"S": stack(&[])})).with("t.json", &parameters), app(&json!({"S": annotated}))]
+        {
+            let error = open(&source, request(&[])).unwrap().stacks[0].check_synthesizer().unwrap_err();
+            assert_eq!(error.code(), Code::UnsupportedAsset);
+            assert!(error.message().contains("legacy synthesizer"), "{error}");
+            assert!(error.hint_text().unwrap().contains("DefaultStackSynthesizer"));
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Takes resources out of a template that was deployed, so that the next deploy leaves them in AWS and removes them from the
+//! record.
+
+use serde_json::{Map, Value, json};
+
+use crate::address::StackPath;
+use crate::error::{Code, Error, Result};
+use crate::name::LogicalId;
+use crate::state::tree::NESTED;
+use crate::template::syntax::sub::{SubPart, parts};
+use crate::template::{Resources, Template};
+use crate::value::Node;
+
+/// The field in the section `Metadata` of a template that lists the resources to forget.
+pub(crate) const FORGOTTEN: &str = "cdkd:forgotten";
+
+/// The resources to forget, and the values that stay on record for others.
+#[derive(Clone, Copy)]
+pub(crate) struct Forgotten<'f> {
+    pub ids: &'f [LogicalId],
+    pub known: &'f dyn Resources,
+    /// The path of the stack with the template. That of a stack that is not nested is empty.
+    pub path: &'f StackPath,
+}
+
+/// Returns the logical ids that a template lists.
+pub fn forgotten(template: &Template) -> impl Iterator<Item = LogicalId> {
+    let ids = template.metadata[FORGOTTEN].as_array().into_iter().flatten();
+    ids.filter_map(|id| id.as_str()?.parse().ok())
+}
+
+/// Whether resources have been taken out of a template. Its stack exists even if none is left.
+pub fn has_forgotten(template: &Value) -> bool {
+    !template["Metadata"][FORGOTTEN].is_null()
+}
+
+impl Forgotten<'_> {
+    /// Takes the resources out of a template. What refers to them gets the value on record instead. Only exports of such a value
+    /// are removed, so that the deploy is refused while other stacks import them. Returns the logical ids of those it has found.
+    ///
+    /// # Errors
+    /// Returns `InvalidInput` for a nested stack, and for a resource whose secret others use.
+    pub(crate) fn remove_from(&self, template: &mut Value) -> Result<Vec<String>> {
+        let resources = template["Resources"].as_object().into_iter().flatten();
+        let found: Vec<String> = resources.map(|(id, _)| id.clone()).filter(|id| self.has(id)).collect();
+        if found.is_empty() {
+            return Ok(found);
+        }
+        for id in &found {
+            if template["Resources"][id]["Type"] == NESTED {
+                return Err(refused(id, "it is a nested stack", "name the resources in it"));
+            }
+            template["Resources"].as_object_mut().map(|resources| resources.shift_remove(id));
+        }
+        for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
+            *resource = self.resolve(resource)?;
+            let is_other = |id: &Value| !id.as_str().is_some_and(|id| self.has(id));
+            match resource.get_mut("DependsOn") {
+                Some(Value::Array(ids)) => ids.retain(is_other),
+                Some(one) if !is_other(one) => *one = json!([]),
+                _ => {}
+            }
+        }
+        if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
+            let mut kept = Map::new();
+            for (name, output) in &*outputs {
+                let resolved = self.resolve(output)?;
+                if resolved == *output || output.get("Export").is_none() {
+                    kept.insert(name.clone(), resolved);
+                }
+            }
+            *outputs = kept;
+        }
+        template["Metadata"][FORGOTTEN] = json!(found);
+        Ok(found)
+    }
+
+    fn has(&self, logical_id: &str) -> bool {
+        self.ids.iter().any(|id| id.as_str() == logical_id)
+    }
+
+    /// Replaces the references to the resources in an expression.
+    fn resolve(&self, expression: &Value) -> Result<Value> {
+        let function = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
+        let value = match function.map(|(name, argument)| (name.as_str(), argument)) {
+            Some(("Ref", Value::String(id))) => self.value(id)?,
+            Some(("Fn::GetAtt", Value::String(name))) => self.value(name)?,
+            Some(("Fn::GetAtt", Value::Array(path))) => match path.as_slice() {
+                [Value::String(id), Value::String(attribute)] => self.value(&format!("{id}.{attribute}"))?,
+                [Value::String(id), _] if self.has(id) => {
+                    let hint = "write the name of the attribute into the app, and deploy it first";
+                    return Err(refused(
+                        id,
+                        "the template uses one of its attributes by a computed name",
+                        hint,
+                    ));
+                }
+                _ => None,
+            },
+            Some(("Fn::Sub", argument)) => return self.substitute(argument),
+            _ => None,
+        };
+        if let Some(value) = value {
+            return Ok(value);
+        }
+        Ok(match expression {
+            Value::Object(fields) => {
+                let fields = fields.iter().map(|(name, field)| Ok((name.clone(), self.resolve(field)?)));
+                Value::Object(fields.collect::<Result<_>>()?)
+            }
+            Value::Array(items) => items.iter().map(|item| self.resolve(item)).collect::<Result<_>>()?,
+            other => other.clone(),
+        })
+    }
+
+    /// Gives an `Fn::Sub` a variable for each of the resources that its text names.
+    fn substitute(&self, argument: &Value) -> Result<Value> {
+        let (text, variables) = match argument {
+            Value::Array(items) => {
+                (items.first().unwrap_or(argument), items.get(1).cloned().unwrap_or_default())
+            }
+            text => (text, Value::Null),
+        };
+        let mut variables = match self.resolve(&variables)? {
+            Value::Object(variables) => variables,
+            _ => Map::new(),
+        };
+        for part in parts(text.as_str().unwrap_or_default()) {
+            if let SubPart::Variable(name) = part
+                && !variables.contains_key(name)
+                && let Some(value) = self.value(name)?
+            {
+                variables.insert(name.to_owned(), value);
+            }
+        }
+        Ok(if variables.is_empty() {
+            json!({ "Fn::Sub": argument })
+        } else {
+            json!({ "Fn::Sub": [text, variables] })
+        })
+    }
+
+    /// Returns the value on record of `LogicalId` or `LogicalId.Attribute`, or `None` if it is not of these resources.
+    fn value(&self, name: &str) -> Result<Option<Value>> {
+        let (logical_id, attribute) =
+            name.split_once('.').map_or((name, None), |(id, name)| (id, Some(name)));
+        if !self.has(logical_id) {
+            return Ok(None);
+        }
+        let place = self.path.join(logical_id);
+        let node: Node = match attribute {
+            Some(attribute) => self.known.attribute(&place, attribute)?,
+            None => self.known.reference(&place),
+        };
+        let hint = "remove the references to it from the app, and deploy that first";
+        if node.secrets().iter().any(|secret| secret.minted.is_some()) {
+            return Err(refused(logical_id, &format!("the template uses its secret `{name}`"), hint));
+        }
+        let value = node.stored();
+        value.map(Some).map_err(|_| refused(logical_id, &format!("`{name}` is not in the state"), hint))
+    }
+}
+
+fn refused(logical_id: &str, why: &str, hint: &str) -> Error {
+    Error::new(Code::InvalidInput, format!("cdkd cannot forget `{logical_id}`, because {why}")).hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::key;
+    use crate::stack_plan::Recorded;
+    use crate::state::{Record, ResourceState};
+    use crate::value::MASK;
+
+    fn record() -> Record {
+        let mut record = Record::new(&key("Web"));
+        let mut state = ResourceState::new("AWS::SQS::Queue", "https://q");
+        state.set_attributes(Map::from_iter([
+            ("Arn".to_owned(), json!("arn:q")),
+            ("Key".to_owned(), json!(MASK)),
+        ]));
+        record.put_resource(&"Child~Q".into(), state);
+        record
+    }
+
+    fn without_queue(template: &mut Value) -> Result<Vec<String>> {
+        let record = record();
+        let ids = ["Q".parse().unwrap()];
+        Forgotten { ids: &ids, known: &Recorded(&record), path: &"Child".into() }.remove_from(template)
+    }
+
+    #[test]
+    fn others_keep_the_values_of_a_resource_that_is_forgotten() {
+        let mut template = json!({
+            "Resources": {
+                "Q": {"Type": "AWS::SQS::Queue"},
+                "T": {"Type": "AWS::SNS::Topic", "DependsOn": ["Q", "P"], "Properties": {
+                    "A": {"Ref": "Q"}, "B": [{"Fn::GetAtt": ["Q", "Arn"]}, {"Fn::GetAtt": "Q.Arn"}],
+                    "C": {"Fn::Sub": "${Q.Arn} ${P} ${!Q}"}, "D": {"Fn::Sub": ["${Q} ${V}", {"Q": "own", "V": {"Ref": "Q"}}]},
+                    "E": {"Fn::Sub": "${P}"}, "F": {"Fn::GetAtt": ["P", "Arn"]},
+                }},
+                "P": {"Type": "AWS::SNS::Topic", "DependsOn": "Q"},
+            },
+            "Outputs": {
+                "Shown": {"Value": {"Ref": "Q"}},
+                "Exported": {"Value": {"Ref": "Q"}, "Export": {"Name": "q"}},
+                "Other": {"Value": {"Ref": "P"}, "Export": {"Name": "p"}},
+            },
+        });
+        assert_eq!(without_queue(&mut template).unwrap(), ["Q"]);
+        let expected = json!({
+            "Resources": {
+                "T": {"Type": "AWS::SNS::Topic", "DependsOn": ["P"], "Properties": {
+                    "A": "https://q", "B": ["arn:q", "arn:q"],
+                    "C": {"Fn::Sub": ["${Q.Arn} ${P} ${!Q}", {"Q.Arn": "arn:q"}]},
+                    "D": {"Fn::Sub": ["${Q} ${V}", {"Q": "own", "V": "https://q"}]},
+                    "E": {"Fn::Sub": "${P}"}, "F": {"Fn::GetAtt": ["P", "Arn"]},
+                }},
+                "P": {"Type": "AWS::SNS::Topic", "DependsOn": []},
+            },
+            "Outputs": {
+                "Shown": {"Value": "https://q"},
+                "Other": {"Value": {"Ref": "P"}, "Export": {"Name": "p"}},
+            },
+            "Metadata": {FORGOTTEN: ["Q"]},
+        });
+        assert_eq!(template, expected);
+        let parsed = Template::parse(template.to_string().as_bytes(), "Web").unwrap();
+        assert_eq!(forgotten(&parsed).map(|id| id.to_string()).collect::<Vec<_>>(), ["Q"]);
+    }
+
+    #[test]
+    fn a_template_gets_no_section_that_it_lacks() {
+        let mut template =
+            json!({"Resources": {"Q": {"Type": "AWS::SQS::Queue"}, "T": {"Type": "AWS::SNS::Topic"}}});
+        without_queue(&mut template).unwrap();
+        let expected =
+            json!({"Resources": {"T": {"Type": "AWS::SNS::Topic"}}, "Metadata": {FORGOTTEN: ["Q"]}});
+        assert_eq!(template, expected);
+    }
+
+    #[test]
+    fn what_others_still_need_cannot_be_forgotten() {
+        for (others, part) in [
+            (json!({"Q": {"Type": NESTED}}), "nested stack"),
+            (
+                json!({"Q": {}, "T": {"Properties": {"A": {"Fn::GetAtt": ["Q", "Key"]}}}}),
+                "its secret `Q.Key`",
+            ),
+            (
+                json!({"Q": {}, "T": {"Properties": {"A": {"Fn::GetAtt": ["Q", {"Ref": "P"}]}}}}),
+                "computed name",
+            ),
+        ] {
+            let error = without_queue(&mut json!({ "Resources": others })).unwrap_err();
+            assert!(error.code() == Code::InvalidInput && error.message().contains(part), "{error}");
+        }
+    }
+}

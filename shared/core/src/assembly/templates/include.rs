@@ -1,0 +1,366 @@
+//! Files that templates include with the macro `AWS::Include`, such as the definition of an API.
+//!
+//! A file that is an asset of the app is read from the assembly, because it may not be published yet. Any other is read from S3 once
+//! the parameters have their values. Functions in a file are evaluated like those of the template.
+//!
+//! Sources: AWS CloudFormation Template Reference, "`AWS::Include` transform". That the file wins over keys beside the macro, and that
+//! it comes after them, is recorded in the tests of `LocalStack` (`test_change_set_fn_transform`) and in floci pull request 2886. Files may have
+//! anchors and numbers as keys, unlike templates (serverless-application-model issues 94 and 228).
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde_json::{Map, Value};
+
+use super::nested::file_published_at;
+use super::template_url::TemplateUrl;
+use crate::assembly::manifests::asset_manifest::AssetManifest;
+use crate::error::{Code, Error, Result};
+use crate::json::listed;
+
+const FUNCTION: &str = "Fn::Transform";
+const SECTION: &str = "Transform";
+const NAME: &str = "AWS::Include";
+/// The field in which a call keeps its file until the other files of its list have been read, because their order matters.
+const CONTENT: &str = "cdkd:content";
+
+type Object = Map<String, Value>;
+/// Returns the file at a location, or `None` if it is not at hand.
+type ReadFile<'a> = dyn FnMut(&Value) -> Result<Option<Object>> + 'a;
+
+/// What became of a template that includes files.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Included<Files> {
+    /// The template with the files in their places.
+    Template(Vec<u8>),
+    /// The files that have to be read first.
+    Missing(Files),
+}
+
+/// Puts the assets that a template includes in their places. Returns `None` if it includes no file. `documents` has the files that
+/// were read, by their canonical paths.
+///
+/// # Errors
+/// Returns `InvalidTemplate` for a file that is no object in JSON or YAML.
+pub(crate) fn include_assets(
+    template: &[u8],
+    manifests: &[AssetManifest],
+    documents: &IndexMap<String, Vec<u8>>,
+) -> Result<Option<Included<BTreeSet<String>>>> {
+    let Some(document) = parse_if_including(template) else { return Ok(None) };
+
+    let mut missing = BTreeSet::new();
+    let template = fill_template(document, &mut |location| {
+        let Some(path) = file_published_at(location, manifests) else { return Ok(None) };
+        let Some(file) = documents.get(&path) else {
+            missing.insert(path);
+            return Ok(None);
+        };
+        parse(file).map(Some).map_err(|why| unusable(&path, &format!("is not a JSON or YAML object: {why}")))
+    })?;
+
+    Ok(Some(if missing.is_empty() { Included::Template(template) } else { Included::Missing(missing) }))
+}
+
+/// Puts the objects of S3 that a template includes in their places. `downloads` has those that were read, by their URIs.
+/// `evaluate` returns the text of a location, if it is known.
+///
+/// # Errors
+/// Returns `UnsupportedIntrinsic` for a location that is not known, and `InvalidTemplate` for a wrong location or file.
+pub(super) fn include_downloads(
+    document: Object,
+    downloads: &BTreeMap<String, Vec<u8>>,
+    evaluate: impl Fn(&Value) -> Option<String>,
+) -> Result<Included<Vec<TemplateUrl>>> {
+    let mut missing = Vec::new();
+    let template = fill_template(document, &mut |location| {
+        let uri = evaluate(location).ok_or_else(|| unknown_location(location))?;
+        let Some(file) = downloads.get(&uri) else {
+            missing.push(TemplateUrl::from_s3_uri(&uri)?);
+            return Ok(None);
+        };
+
+        // The message of the parser could quote an object that was never meant for a template.
+        let content = parse(file)
+            .map_err(|_| unusable(&uri, "is not a JSON or YAML object, or has short forms such as `!Sub`"))?;
+        if has_includes(&content) {
+            return Err(unusable(&uri, "includes a file itself"));
+        }
+        Ok(Some(content))
+    })?;
+
+    Ok(if missing.is_empty() { Included::Template(template) } else { Included::Missing(missing) })
+}
+
+/// Returns a template as if the files that it still includes were empty.
+pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
+    let Some(document) = parse_if_including(template) else { return Cow::Borrowed(template) };
+    fill_template(document, &mut |_| Ok(Some(Object::new()))).map_or(Cow::Borrowed(template), Cow::Owned)
+}
+
+/// Parses a template if it includes a file.
+pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
+    memchr::memmem::find(template, NAME.as_bytes())?;
+
+    // Whoever parses the template later reports what is wrong with it.
+    serde_json::from_slice::<Object>(template).ok().filter(has_includes)
+}
+
+fn has_includes(document: &Object) -> bool {
+    fn has_call(value: &Value) -> bool {
+        match value {
+            Value::Array(items) => items.iter().any(has_call),
+            Value::Object(fields) => calls_only_include(fields) || fields.values().any(has_call),
+            _ => false,
+        }
+    }
+
+    calls(document, SECTION).iter().any(is_include)
+        || calls_only_include(document)
+        || document.values().any(has_call)
+}
+
+fn calls<'a>(fields: &'a Object, key: &str) -> &'a [Value] {
+    fields.get(key).map(listed).unwrap_or_default()
+}
+
+fn is_include(call: &Value) -> bool {
+    call["Name"] == NAME
+}
+
+/// Whether an object has an `Fn::Transform` without other macros. One with others stays, so that the later check refuses it.
+fn calls_only_include(fields: &Object) -> bool {
+    let all = calls(fields, FUNCTION);
+    !all.is_empty() && all.iter().all(is_include)
+}
+
+fn fill_template(document: Object, read: &mut ReadFile<'_>) -> Result<Vec<u8>> {
+    let mut template = Value::Object(document);
+    fill(&mut template, read)?;
+    if let Value::Object(sections) = &mut template {
+        replace_calls(sections, SECTION, read)?;
+    }
+
+    Ok(template.to_string().into_bytes())
+}
+
+fn fill(value: &mut Value, read: &mut ReadFile<'_>) -> Result<()> {
+    match value {
+        Value::Array(items) => items.iter_mut().try_for_each(|item| fill(item, read)),
+        Value::Object(fields) => {
+            fields.values_mut().try_for_each(|field| fill(field, read))?;
+            if calls_only_include(fields) { replace_calls(fields, FUNCTION, read) } else { Ok(()) }
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Replaces the calls of `AWS::Include` under a key by the fields of their files, once all of these are at hand.
+fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Result<()> {
+    let (mut includes, other_macros): (Vec<Value>, Vec<Value>) =
+        calls(fields, key).iter().cloned().partition(is_include);
+    if includes.is_empty() {
+        return Ok(());
+    }
+
+    for call in &mut includes {
+        if call.get(CONTENT).is_none()
+            && let Some(content) = read(&call["Parameters"]["Location"])?
+        {
+            call[CONTENT] = Value::Object(content);
+        }
+    }
+    if includes.iter().any(|call| call.get(CONTENT).is_none()) {
+        includes.extend(other_macros);
+        fields.insert(key.to_owned(), Value::Array(includes));
+        return Ok(());
+    }
+
+    if other_macros.is_empty() {
+        fields.shift_remove(key);
+    } else {
+        fields.insert(key.to_owned(), Value::Array(other_macros));
+    }
+    for (name, field) in includes.iter().filter_map(|call| call[CONTENT].as_object()).flatten() {
+        fields.shift_remove(name);
+        fields.insert(name.clone(), field.clone());
+    }
+    Ok(())
+}
+
+fn unusable(file: &str, problem: &str) -> Error {
+    Error::new(Code::InvalidTemplate, format!("the template includes `{file}`, which {problem}"))
+}
+
+fn unknown_location(location: &Value) -> Error {
+    let message = format!("the `Location` of `{NAME}` is not known before the deploy: {location}");
+    Error::new(Code::UnsupportedIntrinsic, message)
+        .hint("build it from parameters and mappings, or use the `s3ObjectUrl` of an `Asset`")
+}
+
+fn parse(file: &[u8]) -> Result<Map<String, Value>, String> {
+    if let Ok(found) = serde_json::from_slice(file) {
+        return Ok(found);
+    }
+    let options = serde_saphyr::options! {
+        // A definition may repeat one part for each of its operations.
+        budget: serde_saphyr::budget! { enforce_alias_anchor_ratio: false },
+        leading_zero_numbers_as_strings: true,
+        // Short forms of functions, such as `!Sub`, would be lost otherwise.
+        reject_unsupported_tags: true,
+        strict_booleans: true,
+        with_snippet: false,
+    };
+    serde_saphyr::from_slice_with_options(file, options).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Includes `file`, which is published under the key `abc.yaml`, in a template with this resource.
+    fn included(resource: &Value, file: Option<&str>) -> Result<Value> {
+        let manifest = json!({"version": "36.0.0", "files": {"t": {
+            "source": {"path": "asset.abc.yaml", "packaging": "file"},
+            "destinations": {"here": {"bucketName": "b", "objectKey": "abc.yaml"}},
+        }}});
+        let manifest = AssetManifest::parse(manifest.to_string().as_bytes(), "S.assets.json").unwrap();
+        let documents = file.map(|file| ("asset.abc.yaml".to_owned(), file.as_bytes().to_vec()));
+        let template = json!({ "Resources": { "R": resource } }).to_string();
+        let found = include_assets(template.as_bytes(), &[manifest], &documents.into_iter().collect())?;
+        Ok(match found {
+            Some(Included::Template(template)) => {
+                serde_json::from_slice::<Value>(&template).unwrap()["Resources"]["R"].clone()
+            }
+            Some(Included::Missing(files)) => json!(files),
+            None => Value::Null,
+        })
+    }
+
+    fn call() -> Value {
+        let location =
+            json!({"Fn::Sub": "s3://cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}/abc.yaml"});
+        json!({"Name": "AWS::Include", "Parameters": {"Location": location}})
+    }
+
+    #[test]
+    fn a_template_gets_the_files_that_it_includes() {
+        let body = json!({"Properties": {"Body": {"Fn::Transform": call()}}});
+        let whole = |body: Value| json!({"Properties": {"Body": body}});
+        for (resource, file, expected) in [
+            (&body, None, json!(["asset.abc.yaml"])),
+            (&body, Some(r#"{"swagger": 2.0}"#), whole(json!({"swagger": 2.0}))),
+            (&json!({"a": 1, "b": 2, "Fn::Transform": call()}), Some("a: 3"), json!({"b": 2, "a": 3})),
+            (&json!([{"Fn::Transform": [call(), call()]}]), Some("a: 3"), json!([{"a": 3}])),
+            (&json!({"Fn::Transform": {"Name": "Mine"}, "Note": "no AWS::Include"}), None, Value::Null),
+            (&json!({"Type": "AWS::SQS::Queue"}), None, Value::Null),
+        ] {
+            assert_eq!(included(resource, file).unwrap(), expected, "{resource}");
+        }
+    }
+
+    #[test]
+    fn the_definition_of_an_api_keeps_its_values() {
+        let file = r"
+openapi: 3.0.1
+info: {version: 2012-10-17, account: 012345678901, on: yes, done: true}
+x-all: &cors
+  responses:
+    200: {description: ok}
+    '404': {description: none}
+paths:
+  /a:
+    get:
+      <<: *cors
+      x-amazon-apigateway-integration:
+        uri:
+          Fn::Sub: arn:${AWS::Partition}:apigateway:${Fn.Arn}
+";
+        let found = included(&json!({"Fn::Transform": call()}), Some(file)).unwrap();
+        let responses = json!({"200": {"description": "ok"}, "404": {"description": "none"}});
+        assert_eq!(
+            found,
+            json!({
+                "openapi": "3.0.1",
+                "info": {"version": "2012-10-17", "account": "012345678901", "on": "yes", "done": true},
+                "x-all": {"responses": responses},
+                "paths": {"/a": {"get": {
+                    "responses": responses,
+                    "x-amazon-apigateway-integration": {
+                        "uri": {"Fn::Sub": "arn:${AWS::Partition}:apigateway:${Fn.Arn}"},
+                    },
+                }}},
+            })
+        );
+    }
+
+    #[test]
+    fn files_that_cannot_be_included_are_refused() {
+        for (call, file, code, part) in [
+            (call(), "- a", Code::InvalidTemplate, "asset.abc.yaml"),
+            (call(), "a: !Sub b", Code::InvalidTemplate, "!Sub"),
+            (call(), "a: [", Code::InvalidTemplate, "asset.abc.yaml"),
+        ] {
+            let error = included(&json!({"Fn::Transform": call}), Some(file)).unwrap_err();
+            assert_eq!(error.code(), code, "{file}");
+            assert!(error.message().contains(part), "{error}");
+        }
+    }
+
+    fn in_bucket(key: &str) -> Value {
+        json!({"Name": "AWS::Include", "Parameters": {"Location": format!("s3://mine/{key}")}})
+    }
+
+    /// Includes `file`, which is at `s3://mine/part`. Returns the template, or the keys that are missing.
+    fn downloaded(template: &Value, file: &str) -> Result<Value> {
+        let document = parse_if_including(template.to_string().as_bytes()).unwrap();
+        let downloads = BTreeMap::from([("s3://mine/part".to_owned(), file.as_bytes().to_vec())]);
+
+        Ok(match include_downloads(document, &downloads, crate::json::scalar)? {
+            Included::Template(template) => serde_json::from_slice(&template).unwrap(),
+            Included::Missing(urls) => urls.into_iter().map(|url| url.key).collect(),
+        })
+    }
+
+    #[test]
+    fn a_file_from_a_bucket_is_included_at_any_level() {
+        let part = in_bucket("part");
+        for (template, expected) in [
+            (json!({"R": {"Fn::Transform": part, "b": 2}}), json!({"R": {"b": 2, "a": 1}})),
+            (json!({"Fn::Transform": part}), json!({"a": 1})),
+            (json!({"Transform": part, "a": 0}), json!({"a": 1})),
+            (json!({"Transform": [part, "Mine"]}), json!({"Transform": ["Mine"], "a": 1})),
+            (json!({"Transform": [part, in_bucket("v1/a+b")]}), json!(["v1/a+b"])),
+        ] {
+            assert_eq!(downloaded(&template, "a: 1").unwrap(), expected, "{template}");
+        }
+    }
+
+    #[test]
+    fn the_later_file_wins_wherever_it_comes_from() {
+        for (list, winner) in
+            [([call(), in_bucket("part")], "bucket"), ([in_bucket("part"), call()], "asset")]
+        {
+            let with_asset = included(&json!({"Fn::Transform": list}), Some("a: asset")).unwrap();
+            assert_eq!(downloaded(&with_asset, "a: bucket").unwrap(), json!({"a": winner}));
+        }
+    }
+
+    #[test]
+    fn a_wrong_location_or_download_is_refused_without_its_content() {
+        let endless = json!({"Fn::Transform": in_bucket("part")}).to_string();
+        for (call, file, code) in [
+            (json!({"Name": "AWS::Include"}), "a: 1", Code::UnsupportedIntrinsic),
+            (in_bucket(""), "a: 1", Code::InvalidTemplate),
+            (in_bucket("part"), "hunter2", Code::InvalidTemplate),
+            (in_bucket("part"), endless.as_str(), Code::InvalidTemplate),
+        ] {
+            let error = downloaded(&json!({"Fn::Transform": call}), file).unwrap_err();
+            assert_eq!(error.code(), code, "{error}");
+            assert!(!error.message().contains(file), "{error}");
+        }
+    }
+}

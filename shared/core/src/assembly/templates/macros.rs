@@ -1,0 +1,262 @@
+//! Finds the templates that the assembly does not have in their final form, and takes them: those whose
+//! [macros] CloudFormation has to run, those that include files from S3, and those of nested stacks that lie in S3.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
+
+use super::include::{Included, include_downloads, parse_if_including};
+use super::template_url::TemplateUrl;
+use crate::address::{StackPath, flatten};
+use crate::assembly::limits::MAX_NESTED_STACKS;
+use crate::assembly::manifests::manifest::TemplateFacts;
+use crate::assembly::stacks::glob::glob_matches;
+use crate::assembly::stacks::selection::pseudo;
+use crate::assembly::{NestedTemplate, SelectedStack};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::json::{scalar, to_utf8};
+use crate::resource_types;
+use crate::state::tree::NESTED;
+use crate::template::macros::{self, Expansion};
+use crate::template::parent::Parent;
+use crate::template::syntax::yaml;
+use crate::template::{
+    BoundParameters, Imports, Lookups, ParameterOrigin, ParameterSources, PseudoParameters, Reads, Template,
+    parse_document, partial,
+};
+
+/// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
+#[derive(Default)]
+pub struct MissingTemplates {
+    pub expansions: Vec<(StackPath, Expansion)>,
+    pub downloads: Vec<(StackPath, TemplateUrl)>,
+    /// The files in S3 that templates include, by their URIs.
+    pub files_to_include: BTreeMap<String, TemplateUrl>,
+    /// The templates that have got all files which they include.
+    pub completed: Vec<(StackPath, Vec<u8>)>,
+    /// What the addresses of further templates need from other stacks.
+    pub reads: Reads,
+}
+
+/// The values with which the templates of a stack are completed.
+#[derive(Clone, Copy)]
+pub struct KnownValues<'a> {
+    /// The parameters of the root stack.
+    pub parameters: &'a BoundParameters,
+    pub lookups: &'a Lookups,
+    /// What has been read from other stacks so far. `imports` has the values.
+    pub reads: &'a Reads,
+    pub imports: &'a dyn Imports,
+    /// The files for `AWS::Include` that have been read from S3 so far, by their URIs.
+    pub included_files: &'a BTreeMap<String, Vec<u8>>,
+}
+
+impl MissingTemplates {
+    pub fn is_empty(&self) -> bool {
+        self.expansions.is_empty()
+            && self.downloads.is_empty()
+            && self.files_to_include.is_empty()
+            && self.completed.is_empty()
+            && self.reads.is_empty()
+    }
+}
+
+impl SelectedStack {
+    /// Returns the templates by their paths, parents first.
+    fn templates(&self) -> impl Iterator<Item = (&StackPath, &[u8])> {
+        let nested = self.nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
+        std::iter::once((StackPath::root(), self.template.as_slice())).chain(nested)
+    }
+
+    /// Whether CloudFormation has to run macros for one of the templates.
+    pub fn has_macros(&self) -> bool {
+        self.templates().any(|(_, template)| !macros::needed(template).is_empty())
+    }
+
+    /// Whether a template includes a file that the assembly lacks.
+    pub fn lacks_included_files(&self) -> bool {
+        self.templates().any(|(_, template)| parse_if_including(template).is_some())
+    }
+
+    /// Whether a template has a nested stack whose own template the assembly lacks.
+    pub fn lacks_nested_templates(&self) -> bool {
+        let has_nested =
+            |(_, template): &(&StackPath, &[u8])| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
+        self.templates().filter(has_nested).any(|(path, template)| {
+            let document: Value = serde_json::from_slice(template).unwrap_or_default();
+            let mut resources = document["Resources"].as_object().into_iter().flatten();
+            resources.any(|(logical_id, resource)| {
+                resource["Type"] == NESTED && !self.nested.contains_key(&path.child(logical_id))
+            })
+        })
+    }
+
+    /// Returns the names of the macros that the stack itself provides.
+    pub fn provided_macros(&self) -> Vec<String> {
+        let documents = self.templates().filter_map(|(_, template)| parse_document(template).ok());
+        let of = |document: Map<String, Value>| -> Vec<String> {
+            let resources =
+                document.get("Resources").and_then(Value::as_object).into_iter().flat_map(Map::values);
+            let macros = resources.filter(|resource| resource["Type"] == resource_types::MACRO);
+            macros.filter_map(|resource| resource["Properties"]["Name"].as_str().map(str::to_owned)).collect()
+        };
+        documents.flat_map(of).collect()
+    }
+
+    /// Gives the parameters of the stack their values for its macros. Those that the run does not give are fixed from now on, so
+    /// that the deploy has the same ones, whatever another run records meanwhile.
+    ///
+    /// Fails as [`macros::parameters`].
+    pub fn bind_for_macros(
+        &mut self,
+        sources: &ParameterSources,
+        lookups: &Lookups,
+    ) -> Result<BoundParameters> {
+        let bound = macros::parameters(&self.template, self.name.as_str(), sources, lookups)?;
+        for (name, value) in bound.stored() {
+            if matches!(bound.sources.get(&name), Some(ParameterOrigin::Previous | ParameterOrigin::Default))
+            {
+                self.parameters.insert(name, as_text(&value));
+            }
+        }
+        Ok(bound)
+    }
+
+    /// Refuses the values of parameters that a renamed stack inherits, if its macros have run with others.
+    pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
+        let differs = |(name, value): &(&String, &Value)| {
+            bound.sources.get(*name) == Some(&ParameterOrigin::Default)
+                && self.parameters.get(*name).is_some_and(|used| *used != as_text(value))
+        };
+        let Some((name, _)) = inherited.iter().find(differs) else { return Ok(()) };
+        let message = format!("the macros of the renamed stack `{}` need the value of `{name}`", self.name);
+        Err(Error::new(Code::MissingParameter, message)
+            .hint(format!("give it once more, with `--parameters {}:{name}=VALUE`", self.name)))
+    }
+
+    /// Returns the templates that can be expanded or downloaded now. That of a nested stack has to wait for its parent's.
+    /// `allowed` are the patterns of the macros of the user that may run.
+    ///
+    /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for another macro.
+    pub fn missing_templates(&self, known: KnownValues<'_>, allowed: &[String]) -> Result<MissingTemplates> {
+        let mut parents = BTreeMap::<&StackPath, Parent<'_>>::new();
+        let mut next = MissingTemplates::default();
+        for (path, template) in self.templates() {
+            let key = path.record_key(&self.key());
+            let (parent, logical_id) = path.address().parts();
+            let bound = match parents.get(&parent) {
+                _ if path.is_root() => known.parameters.clone(),
+                None => continue,
+                Some(parent) => {
+                    let bound = parent.passed(&logical_id).and_then(|passed| {
+                        let sources = ParameterSources { passed, ..ParameterSources::default() };
+                        macros::parameters(template, key.stack.as_str(), &sources, known.lookups)
+                    });
+                    // The check of the whole stack reports the error, unless a condition leaves the nested stack out.
+                    bound.unwrap_or_default()
+                }
+            };
+            if let Some(document) = parse_if_including(template) {
+                let pseudo = self.pseudo_at(path);
+                let evaluate = |location: &Value| partial::known_text(location, &document, &bound, &pseudo);
+                let included = include_downloads(document.clone(), known.included_files, evaluate)
+                    .map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+                match included {
+                    Included::Template(template) => next.completed.push((path.to_owned(), template)),
+                    Included::Missing(urls) => {
+                        next.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
+                    }
+                }
+            } else if macros::needed(template).is_empty() {
+                let template = Template::parse(template, key.stack.as_str())?;
+                // The check of the whole stack reports what cannot be evaluated.
+                if let Ok(parent) = Parent::new(&template, bound, self.pseudo_at(path), known.lookups) {
+                    self.find_downloads(path, &parent, known, &mut next)?;
+                    parents.insert(path, parent);
+                }
+            } else {
+                let expansion = Expansion::new(template, key.stack.as_str(), &bound)?
+                    .with_loops_expanded(&bound, &self.pseudo_at(path))?;
+                check_allowed(&expansion, allowed)?;
+                next.expansions.push((path.to_owned(), expansion));
+            }
+        }
+        Ok(next)
+    }
+
+    /// Adds the missing templates of the stacks that are nested directly in the one at `path`.
+    fn find_downloads(
+        &self,
+        path: &StackPath,
+        parent: &Parent<'_>,
+        known: KnownValues<'_>,
+        next: &mut MissingTemplates,
+    ) -> Result<()> {
+        for logical_id in parent.nested_stacks() {
+            let nested = path.child(&logical_id);
+            if self.nested.contains_key(&nested) {
+                continue;
+            }
+            let reads = parent.reads_of_url(&logical_id).unwrap_or_default();
+            if !known.reads.includes(&reads) {
+                next.reads.extend(reads);
+            } else if let Ok(Some(url)) = parent.url(&logical_id, known.imports) {
+                let place =
+                    TemplateLocation::stack(path.record_key(&self.key()).stack.as_str()).at(&logical_id);
+                let url = TemplateUrl::parse(&url).map_err(|error| error.place(&place))?;
+                next.downloads.push((nested, url));
+            }
+        }
+        Ok(())
+    }
+
+    fn pseudo_at(&self, path: &StackPath) -> PseudoParameters {
+        let mut pseudo = pseudo(&path.record_key(&self.key()), &self.account, &self.notification_arns);
+        pseudo.stack_name = flatten(&pseudo.stack_name);
+        pseudo
+    }
+
+    /// Takes the template of the nested stack at a path, as S3 has returned it.
+    ///
+    /// Fails with `InvalidTemplate` if it is neither JSON nor YAML, and with `AssemblyTooLarge`.
+    pub fn set_downloaded(&mut self, path: &StackPath, url: &TemplateUrl, template: Vec<u8>) -> Result<()> {
+        if self.nested.len() >= MAX_NESTED_STACKS {
+            let message = format!("stack `{}` has more than {MAX_NESTED_STACKS} nested stacks", self.name);
+            return Err(Error::new(Code::AssemblyTooLarge, message)
+                .hint("check whether a template nests itself, directly or through other templates"));
+        }
+        let place = TemplateLocation::stack(path.record_key(&self.key()).stack.as_str());
+        let template = yaml::to_json(to_utf8(template)).map_err(|error| error.place(&place))?;
+        self.nested.insert(path.to_owned(), NestedTemplate { file: url.to_string(), template });
+        Ok(())
+    }
+
+    /// Takes the expanded template of the stack at a path. Fails as [`TemplateFacts::read`].
+    pub fn set_expanded(&mut self, path: &StackPath, template: Vec<u8>) -> Result<()> {
+        if let Some(nested) = self.nested.get_mut(path) {
+            nested.template = template;
+        } else {
+            self.facts = TemplateFacts::read(&template, &self.template_path)?;
+            self.template = template;
+        }
+        Ok(())
+    }
+}
+
+fn as_text(value: &Value) -> String {
+    crate::json::listed(value).iter().filter_map(scalar).collect::<Vec<_>>().join(",")
+}
+
+/// Fails with `UnsupportedIntrinsic` if a macro of the user matches none of the `allowed` patterns.
+pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
+    let is_allowed = |name: &&str| allowed.iter().any(|pattern| glob_matches(pattern.trim(), name));
+    let refused: Vec<String> =
+        expansion.own_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
+    let Some(name) = refused.first() else { return Ok(()) };
+    let all = [allowed, &refused].concat().join(",");
+    Err(Error::new(Code::UnsupportedIntrinsic, format!("the installation does not allow the macro `{name}`"))
+        .place(&TemplateLocation::stack(expansion.stack.as_str()))
+        .hint(format!(
+            "a macro runs code even in a plan, so an administrator has to add it to the parameter `Macros`, which is then `{all}`"
+        )))
+}

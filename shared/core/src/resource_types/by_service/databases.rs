@@ -1,0 +1,101 @@
+//! What is special about the types of DynamoDB, of caches and of ledgers.
+
+use serde_json::Value;
+
+use crate::resource_types::Service;
+use crate::resource_types::indexes::ONE_INDEX_AT_A_TIME;
+use crate::resource_types::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+
+pub(crate) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::DynamoDB::GlobalTable",
+        same_as: Some("AWS::DynamoDB::Table"),
+        naming: Naming::AnyCase("TableName", 255),
+        replaced_because: Some(changed_key),
+        intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DynamoDB::Table",
+        naming: Naming::AnyCase("TableName", 255),
+        typical_seconds: 14,
+        // A function gets the name of the table in its environment. A stream or auto scaling needs the table
+        // itself.
+        usable_early_by: Some(&["AWS::Lambda::Function"]),
+        changed_by_aws: &["ProvisionedThroughput"],
+        replaced_because: Some(changed_key),
+        intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElastiCache::CacheCluster",
+        naming: Naming::LowerCase("ClusterName", 50),
+        service_delete: Some(ServiceDelete::Action(&CACHE)),
+        changed_by_aws: &["EngineVersion"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElastiCache::ReplicationGroup",
+        naming: Naming::LowerCase("ReplicationGroupId", 40),
+        service_delete: Some(ServiceDelete::Action(&DeleteAction {
+            action: "DeleteReplicationGroup",
+            identifier: &["ReplicationGroupId"],
+            describe: Some([
+                "DescribeReplicationGroups",
+                "ReplicationGroupId",
+                "/ReplicationGroups/ReplicationGroup/Status",
+            ]),
+            ..CACHE
+        })),
+        changed_by_aws: &["EngineVersion"],
+        update_policies: &["UseOnlineResharding"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElastiCache::SubnetGroup",
+        naming: Naming::LowerCase("CacheSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::ManagedBlockchain::Accessor", minted_secrets: &["BillingToken"], ..ORDINARY },
+];
+
+/// Whether an attribute is the stream of a table. A table whose stream has another view type has another stream.
+pub(crate) fn is_table_stream(type_name: &str, attribute: &str) -> bool {
+    attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::")
+}
+
+/// Whether a change of this property of a table may give it another stream.
+pub(crate) fn decides_stream(property: &str) -> bool {
+    property == "StreamSpecification"
+}
+
+/// Returns the property by which a table gets another primary key, or another type for it. DynamoDB can change neither (AWS
+/// CloudFormation Template Reference, `AWS::DynamoDB::Table`).
+fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {
+    fn look_up<'t>(list: &'t Value, field: &str, value: &Value, wanted: &str) -> &'t Value {
+        let found = list.as_array().into_iter().flatten().find(|item| item[field] == *value);
+        found.map_or(&Value::Null, |item| &item[wanted])
+    }
+    ["HASH", "RANGE"].map(Value::from).iter().find_map(|kind| {
+        let names =
+            [before, desired].map(|model| look_up(&model["KeySchema"], "KeyType", kind, "AttributeName"));
+        let types = [before, desired]
+            .map(|model| look_up(&model["AttributeDefinitions"], "AttributeName", names[0], "AttributeType"));
+        let has_other_type =
+            types[0] != types[1] && types.iter().all(|attribute_type| attribute_type.is_string());
+        (names[0] != names[1]).then_some("KeySchema").or(has_other_type.then_some("AttributeDefinitions"))
+    })
+}
+
+const CACHE: DeleteAction = DeleteAction {
+    service: Service::ElastiCache,
+    action: "DeleteCacheCluster",
+    identifier: &["CacheClusterId"],
+    snapshot: Some("FinalSnapshotIdentifier"),
+    no_snapshot: None,
+    describe: Some([
+        "DescribeCacheClusters",
+        "CacheClusterId",
+        "/CacheClusters/CacheCluster/CacheClusterStatus",
+    ]),
+};

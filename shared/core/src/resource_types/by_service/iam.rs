@@ -1,0 +1,180 @@
+//! What is special about the types of IAM.
+
+use serde_json::Value;
+
+use crate::resource_types::Service;
+use crate::resource_types::{
+    DeleteAction, Embedded, Expansion, ListedItem, ListedResources, Naming, ORDINARY, Properties,
+    ServiceDelete, TypeFacts,
+};
+
+pub(crate) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::IAM::AccessKey",
+        minted_secrets: &["SecretAccessKey"],
+        service_delete: Some(ServiceDelete::Action(&DeleteAction {
+            service: Service::Iam,
+            action: "DeleteAccessKey",
+            identifier: &["UserName", "AccessKeyId"],
+            snapshot: None,
+            no_snapshot: None,
+            describe: None,
+        })),
+        deleted_identifiers: Some(|id, properties| {
+            Some(vec![format!("{}|{id}", properties["UserName"].as_str()?)])
+        }),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::Group",
+        embedded: Some(Embedded {
+            list: "Policies",
+            type_name: "AWS::IAM::GroupPolicy",
+            parent: "GroupName",
+            fields: &["PolicyDocument", "PolicyName"],
+        }),
+        naming: Naming::AnyCase("GroupName", 128),
+        shared_lists: &["ManagedPolicyArns", "Policies"],
+        empty_by_default: &["ManagedPolicyArns", "Policies"],
+        listed_resources: &[
+            managed_policies("Groups"),
+            inline_policies("AWS::IAM::GroupPolicy", "GroupName"),
+        ],
+        physical_id_is_identifier: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::GroupPolicy",
+        is_attachment: true,
+        inline_policy_of: Some("Group"),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::InstanceProfile",
+        naming: Naming::AnyCase("InstanceProfileName", 128),
+        physical_id_is_identifier: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::ManagedPolicy",
+        naming: Naming::AnyCase("ManagedPolicyName", 128),
+        only_stores_names: true,
+        shared_lists: &["Groups", "Roles", "Users"],
+        listed_resources: &[
+            holders("Groups", "AWS::IAM::Group"),
+            holders("Roles", "AWS::IAM::Role"),
+            holders("Users", "AWS::IAM::User"),
+        ],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::Policy",
+        expansion: Some(&Expansion {
+            targets: &[
+                ("Groups", "AWS::IAM::GroupPolicy", "GroupName"),
+                ("Roles", "AWS::IAM::RolePolicy", "RoleName"),
+                ("Users", "AWS::IAM::UserPolicy", "UserName"),
+            ],
+            shared: &["PolicyName", "PolicyDocument"],
+            reference: Some("PolicyName"),
+        }),
+        only_stores_names: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::Role",
+        embedded: Some(Embedded {
+            list: "Policies",
+            type_name: "AWS::IAM::RolePolicy",
+            parent: "RoleName",
+            fields: &["PolicyDocument", "PolicyName"],
+        }),
+        naming: Naming::AnyCase("RoleName", 64),
+        shared_lists: &["ManagedPolicyArns", "Policies"],
+        empty_by_default: &["ManagedPolicyArns", "Policies"],
+        always_returned: Properties::All,
+        listed_resources: &[managed_policies("Roles"), inline_policies("AWS::IAM::RolePolicy", "RoleName")],
+        physical_id_is_identifier: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::RolePolicy",
+        is_attachment: true,
+        only_stores_names: true,
+        inline_policy_of: Some("Role"),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::User",
+        embedded: Some(Embedded {
+            list: "Policies",
+            type_name: "AWS::IAM::UserPolicy",
+            parent: "UserName",
+            fields: &["PolicyDocument", "PolicyName"],
+        }),
+        naming: Naming::AnyCase("UserName", 64),
+        shared_lists: &["Groups", "ManagedPolicyArns", "Policies"],
+        empty_by_default: &["Groups", "ManagedPolicyArns", "Policies"],
+        listed_resources: &[
+            managed_policies("Users"),
+            inline_policies("AWS::IAM::UserPolicy", "UserName"),
+            ListedResources {
+                list: "Groups",
+                item_type: "AWS::IAM::UserToGroupAddition",
+                owner: "Users",
+                item: ListedItem::Property("GroupName"),
+            },
+        ],
+        physical_id_is_identifier: true,
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::UserPolicy",
+        is_attachment: true,
+        inline_policy_of: Some("User"),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IAM::UserToGroupAddition",
+        service_delete: Some(ServiceDelete::Action(&DeleteAction {
+            service: Service::Iam,
+            action: "RemoveUserFromGroup",
+            identifier: &["GroupName", "UserName"],
+            snapshot: None,
+            no_snapshot: None,
+            describe: None,
+        })),
+        deleted_identifiers: Some(memberships),
+        ..ORDINARY
+    },
+];
+
+/// Whether a type is one of IAM, with or without an entry.
+pub(crate) fn is_of_iam(type_name: &str) -> bool {
+    type_name.starts_with("AWS::IAM::")
+}
+
+fn memberships(_: &str, properties: &Value) -> Option<Vec<String>> {
+    let group = properties["GroupName"].as_str()?;
+    let users = properties["Users"].as_array()?.iter().filter_map(Value::as_str);
+    Some(users.map(|user| format!("{group}|{user}")).collect())
+}
+
+/// The managed policies of an identity, each of which may name the identity in its list `owner`.
+const fn managed_policies(owner: &'static str) -> ListedResources {
+    ListedResources {
+        list: "ManagedPolicyArns",
+        item_type: "AWS::IAM::ManagedPolicy",
+        owner,
+        item: ListedItem::Identifier,
+    }
+}
+
+const fn inline_policies(item_type: &'static str, owner: &'static str) -> ListedResources {
+    ListedResources { list: "Policies", item_type, owner, item: ListedItem::Property("PolicyName") }
+}
+
+/// The identities to which a managed policy is attached.
+const fn holders(list: &'static str, item_type: &'static str) -> ListedResources {
+    ListedResources { list, item_type, owner: "ManagedPolicyArns", item: ListedItem::Identifier }
+}

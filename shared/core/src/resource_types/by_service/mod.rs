@@ -1,0 +1,25 @@
+//! The facts of each resource type, in one file for each service or group of services.
+//!
+//! A question that many services answer alike, such as whether a type holds data, has its own file in the folder above. Start with `lambda`.
+
+pub(super) mod analytics;
+pub(super) mod api_gateway;
+pub(super) mod appsync;
+pub(super) mod cloudformation;
+pub(super) mod cognito;
+pub(super) mod compute;
+pub(super) mod containers;
+pub(super) mod databases;
+pub(super) mod developer_tools;
+pub(super) mod ec2;
+pub(super) mod iam;
+pub(super) mod lambda;
+pub(super) mod load_balancing;
+pub(super) mod management;
+pub(super) mod media;
+pub(super) mod messaging;
+pub(super) mod monitoring;
+pub(super) mod networking;
+pub(super) mod rds;
+pub(super) mod security;
+pub(super) mod storage;

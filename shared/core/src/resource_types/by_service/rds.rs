@@ -1,0 +1,206 @@
+//! What is special about the types of RDS, and of the databases that have its API.
+
+use serde_json::{Value, json};
+
+use crate::json::strings;
+use crate::resource_types::Service;
+use crate::resource_types::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
+
+pub(crate) const TYPES: &[TypeFacts] = &[
+    TypeFacts {
+        name: "AWS::DocDB::DBCluster",
+        // DocumentDB has the API of RDS.
+        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        more_attributes: &["Port"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DocDB::DBClusterParameterGroup",
+        naming: Naming::LowerCase("Name", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DocDB::DBInstance",
+        // DocumentDB has the API of RDS.
+        service_delete: Some(ServiceDelete::Action(&DeleteAction { snapshot: None, ..INSTANCE })),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DocDB::DBSubnetGroup",
+        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Neptune::DBCluster",
+        naming: Naming::LowerCase("DBClusterIdentifier", 63),
+        // Neptune has the API of RDS.
+        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        delete_options: Some(options_of_neptune_cluster),
+        deleted_by_handler_with: Some("GlobalClusterIdentifier"),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Neptune::DBClusterParameterGroup",
+        naming: Naming::LowerCase("Name", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Neptune::DBInstance",
+        naming: Naming::LowerCase("DBInstanceIdentifier", 63),
+        ..ORDINARY
+    },
+    TypeFacts { name: "AWS::Neptune::DBParameterGroup", naming: Naming::LowerCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Neptune::DBSubnetGroup",
+        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBCluster",
+        naming: Naming::LowerCase("DBClusterIdentifier", 63),
+        typical_seconds: 300,
+        update_minutes: 2160,
+        leaves_snapshot: Some(|_| true),
+        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+        delete_options: Some(options_of_database),
+        before_delete: Some(leave_global_database),
+        only_grows: ONLY_GROWS,
+        changed_by_aws: &["EngineVersion"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBClusterParameterGroup",
+        naming: Naming::LowerCase("DBClusterParameterGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBInstance",
+        naming: Naming::LowerCase("DBInstanceIdentifier", 63),
+        typical_seconds: 339,
+        update_minutes: 2160,
+        drop_refused_echoes: Some(echoes::of_database),
+        // Only a stand-alone instance does.
+        leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
+        // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
+        no_snapshot_with: &["DBClusterIdentifier", "SourceDBClusterIdentifier", "SourceDBInstanceIdentifier"],
+        service_delete: Some(ServiceDelete::Action(&INSTANCE)),
+        delete_options: Some(options_of_instance),
+        only_grows: ONLY_GROWS,
+        changed_by_aws: &["AllocatedStorage", "EngineVersion"],
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBParameterGroup",
+        naming: Naming::LowerCase("DBParameterGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBProxyTargetGroup",
+        // Its read and its delete lack the name of the proxy (cloudformation-coverage-roadmap issue 2132).
+        needs_template: true,
+        service_delete: Some(ServiceDelete::Action(&PROXY_TARGETS)),
+        deleted_identifiers: Some(proxy_targets),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::DBSubnetGroup",
+        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::EventSubscription",
+        naming: Naming::LowerCase("SubscriptionName", 255),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::GlobalCluster",
+        naming: Naming::LowerCase("GlobalClusterIdentifier", 63),
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::RDS::OptionGroup",
+        naming: Naming::LowerCase("OptionGroupName", 255),
+        filled_by_aws: &["OptionConfigurations"],
+        ..ORDINARY
+    },
+];
+
+/// The handlers of AWS leave these as they are in a rollback (aws-cloudformation-resource-providers-rds, `Translator`).
+const ONLY_GROWS: &[&str] = &["AllocatedStorage", "EngineVersion"];
+
+const PROXY_TARGETS: DeleteAction = DeleteAction {
+    service: Service::Rds,
+    action: "DeregisterDBProxyTargets",
+    identifier: &["DBProxyName", "DBClusterIdentifiers", "DBInstanceIdentifiers"],
+    snapshot: None,
+    no_snapshot: None,
+    describe: None,
+};
+
+/// Returns the targets of a group. The group itself goes with its proxy.
+fn proxy_targets(_: &str, properties: &Value) -> Option<Vec<String>> {
+    let proxy = properties["DBProxyName"].as_str()?;
+    let clusters = strings(&properties["DBClusterIdentifiers"]).map(|cluster| format!("{proxy}|{cluster}|"));
+    let instances =
+        strings(&properties["DBInstanceIdentifiers"]).map(|instance| format!("{proxy}||{instance}"));
+    Some(clusters.chain(instances).collect())
+}
+
+const CLUSTER: DeleteAction = DeleteAction {
+    service: Service::Rds,
+    action: "DeleteDBCluster",
+    identifier: &["DBClusterIdentifier"],
+    snapshot: Some("FinalDBSnapshotIdentifier"),
+    no_snapshot: Some("SkipFinalSnapshot"),
+    describe: Some(["DescribeDBClusters", "DBClusterIdentifier", "/DBClusters/DBCluster/Status"]),
+};
+
+const INSTANCE: DeleteAction = DeleteAction {
+    action: "DeleteDBInstance",
+    identifier: &["DBInstanceIdentifier"],
+    no_snapshot: None,
+    describe: Some([
+        "DescribeDBInstances",
+        "DBInstanceIdentifier",
+        "/DBInstances/DBInstance/DBInstanceStatus",
+    ]),
+    ..CLUSTER
+};
+
+/// Cloud Control would delete the backups of a database, and would take a last snapshot whatever its deletion policy says
+/// (`decideSnapshotIdentifier` in `DeleteHandler.java` of aws-cloudformation-resource-providers-rds).
+fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    let mut options = serde_json::Map::new();
+    if properties["DeleteAutomatedBackups"] == false {
+        options.insert("DeleteAutomatedBackups".to_owned(), json!(false));
+    }
+    if !takes_snapshot {
+        options.insert("SkipFinalSnapshot".to_owned(), json!(true));
+    }
+    (!options.is_empty()).then(|| options.into())
+}
+
+/// A member of a cluster has neither backups nor snapshots of its own.
+fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    options_of_database(properties, takes_snapshot).filter(|_| properties["DBClusterIdentifier"].is_null())
+}
+
+/// Neptune deletes no member of a global database, and no update can take a cluster out of it. Only the delete handler does that
+/// (`rds:RemoveFromGlobalCluster` in its permissions), so the service does not delete such a cluster.
+fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Option<Value> {
+    if properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty()) {
+        return None;
+    }
+    options_of_database(properties, takes_snapshot)
+}
+
+/// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control
+/// removes the cluster from it if the identifier is empty (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
+fn leave_global_database(properties: &Value) -> Option<Value> {
+    let is_member =
+        properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty());
+    // RDS refuses to delete a protected cluster, which then has to stay in its database.
+    let is_deleted = properties["DeletionProtection"] != true;
+    (is_member && is_deleted)
+        .then(|| json!([{ "op": "add", "path": "/GlobalClusterIdentifier", "value": "" }]))
+}

@@ -1,0 +1,97 @@
+//! CDK gives a stack a role for each other account that reads its outputs. The role may only call `DescribeStacks`, and only the
+//! CloudFormation role of the reading stack may assume it.
+//!
+//! Source: the templates that aws-cdk-lib 2.278.0 writes for a weak reference between two accounts.
+
+use serde_json::{Map, Value, json};
+
+use crate::template::Template;
+
+/// The beginning of the names of the outputs that CDK generates for `Fn::GetStackOutput`.
+pub const READ_BY_OTHERS: &str = "PublishOutput";
+/// A part of the name of the role. The installation allows `resolve` to assume roles with it.
+const READER_ROLE: &str = "GetStackOutputRole";
+
+fn is_reader_role(properties: &Value) -> bool {
+    properties["RoleName"].as_str().is_some_and(|name| name.contains(READER_ROLE))
+        && properties["AssumeRolePolicyDocument"].is_object()
+}
+
+/// Whether other accounts read outputs of the stack in the way that CDK generates.
+pub fn has_reader_role(template: &Template) -> bool {
+    template.resources.values().any(|resource| is_reader_role(&resource.properties))
+}
+
+/// Returns a template whose reader roles also admit the cdkd of the reading accounts, or `None` if it has no such role.
+///
+/// The principals become conditions, because IAM refuses a principal that does not exist, and these accounts may have no
+/// `cdk bootstrap` (IAM User Guide, "AWS JSON policy elements: Principal").
+pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
+    memchr::memmem::find(template, READER_ROLE.as_bytes())?;
+    let mut template: Value = serde_json::from_slice(template).ok()?;
+    let resources = template.get_mut("Resources")?.as_object_mut().into_iter().flat_map(Map::values_mut);
+    let mut is_changed = false;
+    for role in resources.filter(|resource| is_reader_role(&resource["Properties"])) {
+        let statements = role["Properties"]["AssumeRolePolicyDocument"].get_mut("Statement");
+        for statement in statements.and_then(Value::as_array_mut).into_iter().flatten() {
+            is_changed |= admit_cdkd(statement).is_some();
+        }
+    }
+    is_changed.then(|| template.to_string().into_bytes())
+}
+
+/// Changes a statement, unless it has another form than that of CDK.
+fn admit_cdkd(statement: &mut Value) -> Option<()> {
+    if statement["Effect"] != "Allow" || statement.get("Condition").is_some() {
+        return None;
+    }
+    let principals = match &statement["Principal"]["AWS"] {
+        Value::Array(several) => several.clone(),
+        one => vec![one.clone()],
+    };
+    let mut accounts = Vec::new();
+    let mut roles = Vec::new();
+    for principal in &principals {
+        let arn = principal.get("Fn::Sub").unwrap_or(principal).as_str()?;
+        let (account, _) = arn.split_once(":role/")?;
+        let root = json!({ "Fn::Sub": format!("{account}:root") });
+        roles.push(principal.clone());
+        if !accounts.contains(&root) {
+            accounts.push(root);
+            roles.push(json!({ "Fn::Sub": format!("{account}:role/*cdkd-ResolveRole-*") }));
+        }
+    }
+    statement["Principal"]["AWS"] = accounts.into();
+    statement["Condition"] = json!({ "ArnLike": { "aws:PrincipalArn": roles } });
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn trust(name: &str, principal: &Value) -> Option<Value> {
+        let statement =
+            json!({ "Effect": "Allow", "Principal": { "AWS": principal }, "Action": "sts:AssumeRole" });
+        let properties =
+            json!({ "RoleName": name, "AssumeRolePolicyDocument": { "Statement": [statement] } });
+        let template =
+            json!({ "Resources": { "R": { "Type": "AWS::IAM::Role", "Properties": properties } } });
+        let changed = admitting_cdkd(template.to_string().as_bytes())?;
+        assert_eq!(admitting_cdkd(&changed), None, "a template is changed only once");
+        let changed: Value = serde_json::from_slice(&changed).unwrap();
+        Some(changed["Resources"]["R"]["Properties"]["AssumeRolePolicyDocument"]["Statement"][0].clone())
+    }
+
+    #[test]
+    fn g3_only_the_reader_role_of_cdk_admits_cdkd_and_only_that_of_the_same_account() {
+        let of =
+            |rest: &str| json!({ "Fn::Sub": format!("arn:${{AWS::Partition}}:iam::444455556666:{rest}") });
+        let statement = trust("NetPublishGetStackOutputRole1D5D", &of("role/exec")).unwrap();
+        assert_eq!(statement["Principal"]["AWS"], json!([of("root")]));
+        let admitted = json!([of("role/exec"), of("role/*cdkd-ResolveRole-*")]);
+        assert_eq!(statement["Condition"]["ArnLike"]["aws:PrincipalArn"], admitted);
+        assert_eq!(trust("Other", &of("role/exec")), None);
+        assert_eq!(trust("NetPublishGetStackOutputRole1D5D", &json!({ "Ref": "Who" })), None);
+    }
+}

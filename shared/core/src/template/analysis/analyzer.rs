@@ -1,0 +1,267 @@
+//! Analyzes expressions without evaluating them: their form, and the names that they refer to.
+
+use indexmap::IndexMap;
+use serde_json::{Map, Value};
+
+use super::reads::CrossStackCall;
+use crate::error::{Code, Error};
+use crate::name::LogicalId;
+use crate::secrets::{dynamic_reference, reference};
+use crate::template::intrinsic;
+use crate::template::intrinsic::{Call, Evaluate, Function};
+use crate::template::syntax::path::Path;
+use crate::template::{PseudoParameters, Template, holds};
+
+/// The part of a template that contains an expression. It decides what the expression may refer to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Context {
+    /// A property of a resource or the value of an output.
+    Value,
+    /// The name of an export, which must be known before anything is deployed (requirement E30).
+    ExportName,
+    /// The section `Conditions`.
+    Condition,
+    /// An argument that says what to read from another stack. It must be known before anything is deployed
+    /// (requirement E30).
+    ReadArgument,
+    /// Such an argument that may refer to pseudo parameters and to nothing else (requirement G1).
+    LiteralReadArgument,
+}
+
+/// Visits expressions and collects what they refer to and what is wrong with them.
+pub(crate) struct Analyzer<'t> {
+    pub template: &'t Template,
+    conditions: &'t IndexMap<String, bool>,
+    context: Context,
+    /// Whether the visited expression will be evaluated. It is false in the branch of an `Fn::If` that is not
+    /// taken, and in a resource whose condition is false.
+    taken: bool,
+    /// The logical ids that taken expressions refer to, in order. An id may occur several times.
+    pub references: Vec<&'t LogicalId>,
+    /// The taken calls that read from other stacks, in order.
+    pub cross_stack_calls: Vec<CrossStackCall<'t>>,
+    pub errors: Vec<Error>,
+}
+
+impl<'t> Analyzer<'t> {
+    pub fn new(template: &'t Template, conditions: &'t IndexMap<String, bool>, context: Context) -> Self {
+        Self {
+            template,
+            conditions,
+            context,
+            taken: true,
+            references: Vec::new(),
+            cross_stack_calls: Vec::new(),
+            errors: Vec::new(),
+        }
+    }
+
+    /// Visits a branch that is evaluated only if `taken` is true.
+    pub(crate) fn visit_branch(&mut self, taken: bool, visit: impl FnOnce(&mut Self)) {
+        let before = self.taken;
+        self.taken = before && taken;
+        visit(self);
+        self.taken = before;
+    }
+
+    /// Visits expressions in another context.
+    pub(crate) fn visit_in_context(&mut self, context: Context, visit: impl FnOnce(&mut Self)) {
+        let before = std::mem::replace(&mut self.context, context);
+        visit(self);
+        self.context = before;
+    }
+
+    pub(crate) fn visit_expression(&mut self, expression: &'t Value, at: &Path<'_>) {
+        match expression {
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+            Value::String(text) => self.visit_string(text, at),
+            Value::Array(items) => self.visit_list(items, at),
+            Value::Object(map) => match intrinsic::call(map) {
+                None => self.visit_map(map, at),
+                Some(Call { name, argument }) => {
+                    let at = at.key(name);
+                    match intrinsic::find(name) {
+                        Some(function) if matches!(function.evaluate, Evaluate::Condition(_)) => {
+                            self.errors.push(intrinsic::only_in_conditions(name, &at));
+                        }
+                        Some(function) => (function.analyze)(argument, self, &at),
+                        None => self.errors.push(intrinsic::unsupported(name, &at)),
+                    }
+                }
+            },
+        }
+    }
+
+    pub(crate) fn visit_list(&mut self, items: &'t [Value], at: &Path<'_>) {
+        for (index, item) in items.iter().enumerate() {
+            self.visit_expression(item, &at.index(index));
+        }
+    }
+
+    /// Visits the values of a map that is not a function call.
+    pub fn visit_map(&mut self, map: &'t Map<String, Value>, at: &Path<'_>) {
+        for (key, item) in map {
+            let at = at.key(key);
+            if key.starts_with("Fn::") {
+                let error = if intrinsic::find(key).is_some() {
+                    let message = format!("`{key}` must be the only key of its object");
+                    Error::new(Code::InvalidIntrinsic, message).place(&at.place())
+                } else {
+                    intrinsic::unsupported(key, &at)
+                };
+                self.errors.push(error.detail("fragment", key.as_str()));
+            }
+            self.visit_expression(item, &at);
+        }
+    }
+
+    /// Visits a condition, which must be a call of a condition function.
+    pub(crate) fn visit_condition(&mut self, expression: &'t Value, at: &Path<'_>) {
+        match intrinsic::condition_call(expression) {
+            Some((function, argument)) => (function.analyze)(argument, self, &at.key(function.name)),
+            None => self.errors.push(intrinsic::not_a_condition(expression, at)),
+        }
+    }
+
+    /// Checks the form of dynamic references in a string, and refuses them in contexts whose values are not
+    /// sent to AWS.
+    pub(crate) fn visit_string(&mut self, text: &str, at: &Path<'_>) {
+        let Some(service) = dynamic_reference::begins(text) else { return };
+        if matches!(self.context, Context::Value | Context::ExportName) {
+            self.errors.extend(reference::check(text).err().map(|error| error.place(&at.place())));
+            return;
+        }
+        let head = format!("{}{service}:", dynamic_reference::HEAD);
+        let message = format!("the dynamic reference `{head}…}}}}` cannot be resolved here");
+        self.errors.push(
+            Error::new(Code::UnsupportedIntrinsic, message)
+                .hint("use dynamic references only in properties of resources and in outputs")
+                .detail("fragment", head)
+                .place(&at.place()),
+        );
+    }
+
+    /// Checks the name of a condition in an `Fn::If` or a `Condition`.
+    pub(crate) fn visit_condition_name(&mut self, name: &str, at: &Path<'_>) {
+        if !self.template.conditions.contains_key(name) {
+            self.errors.push(unknown_condition(self.template, name, at));
+        }
+    }
+
+    /// Checks the argument of a `Ref`. `fragment` is the text of the template that contains the name.
+    pub(crate) fn visit_ref(&mut self, name: &'t str, fragment: &str, at: &Path<'_>) {
+        if self.template.parameters.contains_key(name) {
+            if self.context == Context::LiteralReadArgument {
+                let message = format!("a literal value is required here, not parameter `{name}`");
+                self.errors.push(
+                    Error::new(Code::InvalidIntrinsic, message)
+                        .hint("write the value itself, in which you can use pseudo parameters")
+                        .detail("fragment", fragment)
+                        .place(&at.place()),
+                );
+            }
+        } else if !PseudoParameters::NAMES.contains(&name) {
+            self.visit_resource(name, fragment, at);
+        }
+    }
+
+    /// Collects a call that reads from another stack. If the context does not allow it, this reports an error
+    /// and returns false.
+    pub(crate) fn visit_cross_stack_call(
+        &mut self,
+        function: &'static Function,
+        argument: &'t Value,
+        at: &Path<'_>,
+    ) -> bool {
+        let problem = match self.context {
+            Context::Value => {
+                if self.taken {
+                    self.cross_stack_calls.push(CrossStackCall::new(function, argument, at));
+                }
+                return true;
+            }
+            Context::ExportName => "cannot be used in the name of an export",
+            Context::Condition => "cannot be used in the section `Conditions`",
+            Context::ReadArgument | Context::LiteralReadArgument => {
+                "cannot be used in an argument of `Fn::ImportValue` or `Fn::GetStackOutput`"
+            }
+        };
+        self.errors.push(function.error(problem, at));
+        false
+    }
+
+    /// Collects a resource whose id or attribute is used, or reports why it cannot be used here.
+    pub(crate) fn visit_resource(&mut self, logical_id: &'t str, fragment: &str, at: &Path<'_>) {
+        let error = match self.template.resources.get_key_value(logical_id) {
+            None => unknown_name(self.template, logical_id, at),
+            Some(_) if self.context == Context::ExportName => Error::new(
+                Code::InvalidTemplate,
+                format!("the name of an export cannot depend on a resource: `{logical_id}`"),
+            )
+            .hint("export names must be known before anything is deployed"),
+            Some(_) if self.context == Context::Condition => Error::new(
+                Code::InvalidIntrinsic,
+                format!("a condition cannot depend on a resource: `{logical_id}`"),
+            ),
+            Some(_) if matches!(self.context, Context::ReadArgument | Context::LiteralReadArgument) => {
+                Error::new(
+                    Code::InvalidIntrinsic,
+                    format!("a read from another stack cannot depend on a resource: `{logical_id}`"),
+                )
+                .hint("values of other stacks are read before anything is deployed")
+            }
+            Some((logical_id, resource)) => {
+                if !self.taken {
+                    return;
+                }
+                if holds(resource.condition.as_deref(), self.conditions) {
+                    self.references.push(logical_id);
+                    return;
+                }
+                does_not_exist(logical_id, resource.condition.as_deref(), at)
+            }
+        };
+        self.errors.push(error.detail("fragment", fragment).place(&at.place()));
+    }
+
+    /// Returns whether a condition is true, or `None` if it is not decided.
+    pub(crate) fn condition_value(&self, name: &str) -> Option<bool> {
+        self.conditions.get(name).copied()
+    }
+
+    pub fn context(&self) -> Context {
+        self.context
+    }
+}
+
+/// Returns the error for a name that is neither a parameter nor a resource.
+pub(crate) fn unknown_name(template: &Template, name: &str, at: &Path<'_>) -> Error {
+    let message = format!("`{name}` is neither a resource nor a parameter of the template");
+    let known = template
+        .resources
+        .keys()
+        .map(LogicalId::as_str)
+        .chain(template.parameters.keys().map(String::as_str));
+    Error::new(Code::UnresolvedReference, message)
+        .place(&at.place())
+        .suggest(name, known.chain(PseudoParameters::NAMES))
+}
+
+pub(crate) fn unknown_condition(template: &Template, name: &str, at: &Path<'_>) -> Error {
+    let message = format!("the template has no condition `{name}`");
+    let error = Error::new(Code::UnresolvedReference, message).detail("fragment", name).place(&at.place());
+    error.suggest(name, template.conditions.keys().map(String::as_str))
+}
+
+/// Returns the error for a reference to a resource whose condition is false.
+pub(crate) fn does_not_exist(logical_id: &str, condition: Option<&str>, at: &Path<'_>) -> Error {
+    let message = match condition {
+        Some(condition) => {
+            format!("`{logical_id}` does not exist in this deploy: its condition `{condition}` is false")
+        }
+        None => format!("`{logical_id}` does not exist in this deploy"),
+    };
+    Error::new(Code::UnresolvedReference, message)
+        .hint("put the reference into an `Fn::If` on the same condition")
+        .place(&at.place())
+}

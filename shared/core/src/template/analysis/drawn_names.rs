@@ -1,0 +1,309 @@
+//! Finds the values of custom resources that name other resources. A handler may draw another value whenever it is asked to
+//! create its resource, and CloudFormation would then replace what has the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::address::{nested_name, split_parent};
+use crate::resource_types::{CFN_JSON, SecondCreate, companion, second_create};
+use crate::schema::{self, PropertyPath};
+use crate::secrets::chance::names_credential;
+use crate::state::tree::NESTED;
+use crate::template::syntax::sub;
+use crate::template::syntax::sub::SubPart;
+
+/// Templates by the names of their stacks. A nested stack is called `Parent~LogicalId`.
+pub type Templates<'t> = BTreeMap<String, &'t Value>;
+
+/// A value of a custom resource on which a secret or a create-only property depends, or may depend in a stack that is not at hand.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DrawnName {
+    pub source: Source,
+    /// What another value would do, as the end of a sentence.
+    pub consequence: String,
+    /// Whether it becomes the value of a secret or a password.
+    pub is_secret: bool,
+}
+
+/// A value that a stack reads whose template is not at hand.
+pub enum ForeignRead {
+    Export(String),
+    Output { stack: String, name: String },
+}
+
+/// What `Ref` or `Fn::GetAtt` asks for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Source {
+    pub stack: String,
+    pub logical_id: String,
+    pub attribute: Option<String>,
+}
+
+/// Returns each such value once. `counts` gets a stack and a logical id, and says whether that resource has to stay the same.
+pub fn find(
+    templates: &Templates<'_>,
+    foreign_reads: &[ForeignRead],
+    counts: &dyn Fn(&str, &str) -> bool,
+) -> Vec<DrawnName> {
+    let mut search =
+        Search { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() };
+    let mut names = Vec::new();
+
+    for (stack, template) in templates {
+        for (logical_id, resource) in members(&template["Resources"]).filter(|(id, _)| counts(stack, id)) {
+            let Some(schema) = resource["Type"].as_str().and_then(schema::lookup) else { continue };
+            if schema::is_custom(&schema.type_name) {
+                continue;
+            }
+
+            for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
+                search.visit(stack, expression_at(&resource["Properties"], path));
+                for source in search.found.drain(..) {
+                    names.push(DrawnName {
+                        source,
+                        is_secret: false,
+                        consequence: format!("would replace `{logical_id}`, which uses it in {path}"),
+                    });
+                }
+            }
+
+            for (name, expression) in credentials_in(&resource["Properties"]) {
+                search.visit(stack, expression);
+                for source in search.found.drain(..) {
+                    names.push(DrawnName {
+                        source,
+                        is_secret: true,
+                        consequence: format!("would overwrite {name} of `{logical_id}`"),
+                    });
+                }
+            }
+        }
+    }
+
+    for read in foreign_reads {
+        let name = match read {
+            ForeignRead::Export(name) => {
+                search.visit_export(&Value::from(name.as_str()));
+                name
+            }
+            ForeignRead::Output { stack, name } => {
+                search.visit_output(stack, name);
+                name
+            }
+        };
+        for source in search.found.drain(..) {
+            names.push(DrawnName {
+                source,
+                is_secret: false,
+                consequence: format!("would change `{name}`, which other stacks use"),
+            });
+        }
+    }
+    names
+}
+
+/// Returns the credentials that a resource sets, at any depth. A variable of the environment only passes one on.
+fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
+    let mut found: Vec<_> = properties.as_array().into_iter().flatten().flat_map(credentials_in).collect();
+    for (name, member) in members(properties).filter(|(name, _)| !name.starts_with("Environment")) {
+        if names_credential(name) {
+            found.push((name, member));
+        } else {
+            found.extend(credentials_in(member));
+        }
+    }
+    found
+}
+
+/// Returns the attributes of custom resources that go to a handler whose second create may do harm.
+pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
+    let mut search =
+        Search { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() };
+
+    for (stack, template) in templates {
+        for (_, resource) in members(&template["Resources"]) {
+            let type_name = resource["Type"].as_str().unwrap_or_default();
+            if schema::is_custom(type_name)
+                && second_create(type_name, &resource["Properties"]) != SecondCreate::Harmless
+            {
+                search.visit(stack, &resource["Properties"]);
+            }
+        }
+    }
+    search.found
+}
+
+fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+/// Returns the expression at a path, or the function or the list that contains it.
+fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
+    let mut expression = properties;
+    for segment in path.segments() {
+        if expression.is_array()
+            || members(expression).any(|(name, _)| name == "Ref" || name.starts_with("Fn::"))
+        {
+            break;
+        }
+        expression = &expression[segment];
+    }
+    expression
+}
+
+/// Follows expressions back to their sources, also through parameters, outputs and exports.
+struct Search<'t> {
+    templates: &'t Templates<'t>,
+    seen: BTreeSet<Source>,
+    seen_outputs: BTreeSet<(String, String)>,
+    found: Vec<Source>,
+}
+
+impl<'t> Search<'t> {
+    fn template(&self, stack: &str) -> &'t Value {
+        self.templates.get(stack).copied().unwrap_or(&Value::Null)
+    }
+
+    fn visit(&mut self, stack: &str, expression: &Value) {
+        for item in expression.as_array().into_iter().flatten() {
+            self.visit(stack, item);
+        }
+
+        for (function, argument) in members(expression) {
+            let first = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
+            match (function.as_str(), argument[1].as_str()) {
+                ("Fn::GetAtt", Some(attribute)) => self.visit_source(stack, &format!("{first}.{attribute}")),
+                ("Ref" | "Fn::GetAtt", _) => self.visit_source(stack, first),
+                ("Fn::Sub", _) => self.visit_variables(stack, first),
+                ("Fn::ImportValue", _) => self.visit_export(argument),
+                ("Fn::GetStackOutput", _) => {
+                    let text = |name: &str| argument[name].as_str().unwrap_or_default();
+                    self.visit_output(text("StackName"), text("OutputName"));
+                }
+                _ => {}
+            }
+            self.visit(stack, argument);
+        }
+    }
+
+    fn visit_variables(&mut self, stack: &str, text: &str) {
+        for part in sub::parts(text) {
+            if let SubPart::Variable(name) = part {
+                self.visit_source(stack, name);
+            }
+        }
+    }
+
+    /// A name that is computed may be any.
+    fn visit_export(&mut self, imported: &Value) {
+        for (stack, template) in self.templates {
+            for (name, output) in members(&template["Outputs"]) {
+                let Some(exported) = output["Export"].get("Name") else { continue };
+                if exported == imported || !exported.is_string() || !imported.is_string() {
+                    self.visit_output(stack, name);
+                }
+            }
+        }
+    }
+
+    fn visit_output(&mut self, stack: &str, name: &str) {
+        if self.seen_outputs.insert((stack.to_owned(), name.to_owned())) {
+            self.visit(stack, &self.template(stack)["Outputs"][name]["Value"]);
+        }
+    }
+
+    /// `name` is `LogicalId` or `LogicalId.Attribute`.
+    fn visit_source(&mut self, stack: &str, name: &str) {
+        let (logical_id, attribute) = match name.split_once('.') {
+            Some((logical_id, attribute)) => (logical_id, Some(attribute)),
+            None => (name, None),
+        };
+        let source = Source {
+            stack: stack.to_owned(),
+            logical_id: logical_id.to_owned(),
+            attribute: attribute.map(str::to_owned),
+        };
+        if !self.seen.insert(source.clone()) {
+            return;
+        }
+
+        let resource = &self.template(stack)["Resources"][logical_id];
+        let attribute = attribute.unwrap_or_default();
+        match resource["Type"].as_str() {
+            None => {
+                // The name is that of a parameter, whose value the parent passes.
+                let Some((parent, nested)) = split_parent(stack) else { return };
+                let given = &self.template(parent)["Resources"][nested]["Properties"]["Parameters"];
+                self.visit(parent, &given[logical_id]);
+            }
+            Some(NESTED) => {
+                self.visit_output(&nested_name(stack, logical_id), attribute.trim_start_matches("Outputs."));
+            }
+            Some(type_name) if schema::is_custom(type_name) => {
+                // These handlers of CDK only repeat their properties.
+                if type_name != CFN_JSON && companion(type_name).is_none() {
+                    self.found.push(source);
+                }
+                self.visit(stack, &resource["Properties"]);
+            }
+            // An attribute may repeat a property, as the `Value` of a parameter does.
+            Some(_) => self.visit(stack, &resource["Properties"][attribute]),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn sources(templates: &[(&str, &Value)]) -> Vec<String> {
+        let templates = templates.iter().map(|(name, template)| ((*name).to_owned(), *template)).collect();
+        let found = find(&templates, &[], &|_, _| true).into_iter();
+        found.map(|name| nested_name(&name.source.stack, &name.source.logical_id)).collect()
+    }
+
+    fn table(property: &str, value: &Value) -> Value {
+        json!({ "Type": "AWS::DynamoDB::Table", "Properties": { property: value } })
+    }
+
+    #[test]
+    fn a_value_counts_if_it_reaches_a_create_only_property() {
+        for (property, value, expected) in [
+            ("TableName", json!({ "Ref": "Dice" }), &["App~Dice"][..]),
+            ("TableName", json!({ "Fn::Sub": ["t-${Dice.Name}", {}] }), &["App~Dice"]),
+            ("TableName", json!({ "Fn::GetAtt": ["Setting", "Value"] }), &["App~Dice"]),
+            ("TableName", json!({ "Fn::GetAtt": "Chained.Name" }), &["App~Chained", "App~Dice"]),
+            ("TableName", json!({ "Fn::GetAtt": ["Logs", "LogGroupName"] }), &[]),
+            ("TableClass", json!({ "Ref": "Dice" }), &[]),
+        ] {
+            let template = json!({ "Resources": {
+                "Dice": { "Type": "Custom::Dice" },
+                "Chained": { "Type": "Custom::Dice", "Properties": { "Seed": { "Ref": "Dice" } } },
+                "Setting": { "Type": "AWS::SSM::Parameter", "Properties": { "Value": { "Ref": "Dice" } } },
+                "Logs": { "Type": "Custom::LogRetention" },
+                "Table": table(property, &value),
+            } });
+            assert_eq!(sources(&[("App", &template)]), expected, "{value}");
+        }
+    }
+
+    #[test]
+    fn a_value_is_followed_through_nested_stacks_and_exports() {
+        let inner = json!({
+            "Resources": { "Dice": { "Type": "Custom::Dice" } }, "Outputs": { "Name": { "Value": { "Ref": "Dice" } } },
+        });
+        let producer = json!({
+            "Resources": { "Inner": { "Type": NESTED } },
+            "Outputs": { "Name": { "Value": { "Fn::GetAtt": ["Inner", "Outputs.Name"] }, "Export": { "Name": "name" } } },
+        });
+        let parameters = json!({ "Parameters": { "Name": { "Fn::ImportValue": "name" } } });
+        let consumer = json!({ "Resources": { "Data": { "Type": NESTED, "Properties": parameters } } });
+        let data = json!({ "Resources": { "Table": table("TableName", &json!({ "Ref": "Name" })) } });
+
+        let found = sources(&[("P", &producer), ("P~Inner", &inner), ("C", &consumer), ("C~Data", &data)]);
+        assert_eq!(found, ["P~Inner~Dice"]);
+    }
+}

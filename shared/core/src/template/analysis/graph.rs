@@ -1,0 +1,244 @@
+//! Finds the dependencies between the resources of a template.
+
+use std::collections::HashMap;
+
+use indexmap::IndexMap;
+
+use super::analyzer::{Analyzer, Context};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::LogicalId;
+use crate::template::syntax::path::Path;
+use crate::template::{Resource, Template, holds};
+
+/// Returns the dependencies of each resource whose condition is true. Resources and dependencies are in
+/// template order.
+///
+/// A resource depends on the resources that its properties refer to, without the branches of `Fn::If` that
+/// are not taken (requirement T2), and on those in its `DependsOn` whose condition is true (requirement T13).
+///
+/// # Errors
+/// Returns [`Code::CircularDependency`], which names the circle. Names that the template does not have are
+/// skipped, because [`crate::template::check()`] refuses them.
+pub fn dependencies(
+    template: &Template,
+    conditions: &IndexMap<String, bool>,
+) -> Result<IndexMap<LogicalId, Vec<LogicalId>>> {
+    let mut graph = Graph::default();
+    for (logical_id, resource) in template.active_resources(conditions) {
+        let place = template.properties_place(logical_id);
+        let mut analyzer = Analyzer::new(template, conditions, Context::Value);
+        analyze_properties(&mut analyzer, resource, &Path::Root(&place));
+        graph.add(template, conditions, logical_id, &analyzer.references);
+    }
+    if let Some(error) = graph.circle_error(template) {
+        return Err(error);
+    }
+    let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name.clone());
+    Ok(graph
+        .edges
+        .into_iter()
+        .map(|(logical_id, positions)| {
+            (logical_id.to_owned(), positions.into_iter().filter_map(name).collect())
+        })
+        .collect())
+}
+
+/// The dependency graph of the resources whose condition is true.
+#[derive(Default)]
+pub(crate) struct Graph<'t> {
+    /// The dependencies by logical id, as positions of resources in the template.
+    edges: IndexMap<&'t LogicalId, Vec<usize>>,
+}
+
+impl<'t> Graph<'t> {
+    /// Adds a resource with the logical ids that its properties refer to and those in its `DependsOn`.
+    pub fn add(
+        &mut self,
+        template: &Template,
+        conditions: &IndexMap<String, bool>,
+        logical_id: &'t LogicalId,
+        references: &[&LogicalId],
+    ) {
+        let explicit = template.resources.get(logical_id).map(|resource| resource.depends_on.iter());
+        let explicit = explicit
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+            .filter(|target| exists(template, conditions, target));
+        let mut positions: Vec<usize> = references
+            .iter()
+            .map(|logical_id| logical_id.as_str())
+            .chain(explicit)
+            .filter_map(|target| template.resources.get_index_of(target))
+            .collect();
+        positions.sort_unstable();
+        positions.dedup();
+        self.edges.insert(logical_id, positions);
+    }
+
+    /// Returns an error that names a circular dependency, if there is one.
+    pub(crate) fn circle_error(&self, template: &'t Template) -> Option<Error> {
+        let circle: Vec<&str> =
+            find_circle(template, &self.edges)?.into_iter().map(LogicalId::as_str).collect();
+        let place = TemplateLocation::stack(template.stack.as_str());
+        let place = circle.first().map_or(place.clone(), |first| place.at(*first));
+        let message = format!("resources depend on each other in a cycle: {}", circle.join(" → "));
+        Some(Error::new(Code::CircularDependency, message).detail("circle", circle).place(&place))
+    }
+}
+
+/// Analyzes all properties of a resource. A resource whose only property is called `Ref` is not mistaken for
+/// a function call.
+pub(super) fn analyze_properties<'t>(analyzer: &mut Analyzer<'t>, resource: &'t Resource, at: &Path<'_>) {
+    match resource.properties.as_object() {
+        Some(map) => analyzer.visit_map(map, at),
+        None => analyzer.visit_expression(&resource.properties, at),
+    }
+}
+
+fn exists(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &str) -> bool {
+    template
+        .resources
+        .get(logical_id)
+        .is_some_and(|resource| holds(resource.condition.as_deref(), conditions))
+}
+
+/// Finds a circular dependency. Returns its logical ids in order, with the first one again at the end.
+fn find_circle<'t>(
+    template: &'t Template,
+    graph: &IndexMap<&'t LogicalId, Vec<usize>>,
+) -> Option<Vec<&'t LogicalId>> {
+    let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name);
+    // This is a depth-first search. It does not use recursion, because a chain of dependencies may have
+    // thousands of resources. The map says of each visited resource whether it is on the current path.
+    let mut on_path: HashMap<&LogicalId, bool> = HashMap::new();
+    for start in graph.keys() {
+        if on_path.contains_key(start) {
+            continue;
+        }
+        let mut path: Vec<(&LogicalId, std::slice::Iter<'_, usize>)> = Vec::new();
+        let mut next = Some(*start);
+        loop {
+            if let Some(logical_id) = next.take() {
+                on_path.insert(logical_id, true);
+                path.push((
+                    logical_id,
+                    graph.get(logical_id).map(|targets| targets.iter()).unwrap_or_default(),
+                ));
+            }
+            let Some((logical_id, targets)) = path.last_mut() else { break };
+            let Some(target) = targets.next().copied().and_then(name) else {
+                on_path.insert(logical_id, false);
+                path.pop();
+                continue;
+            };
+            match on_path.get(target) {
+                Some(true) => {
+                    let from = path.iter().skip_while(|(id, _)| *id != target).map(|(id, _)| *id);
+                    return Some(from.chain([target]).collect());
+                }
+                Some(false) => {}
+                None => next = Some(target),
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::template::testing::{Stack, template};
+    use serde_json::{Value, json};
+
+    /// Returns the dependencies of resource `R`. The template also has the resources `A`, `B` and `C`, the
+    /// resource `Off`, whose condition is false, and the parameter `P`.
+    fn dependencies_of(resource: &Value) -> Vec<LogicalId> {
+        let stack = Stack::new(json!({
+            "Parameters": {"P": {"Type": "String", "Default": "x"}},
+            "Mappings": {"B": {"x": {"A": "y"}}},
+            "Conditions": {"Yes": {"Fn::Equals": ["a", "a"]}, "No": {"Fn::Equals": ["a", "b"]}},
+            "Resources": {"R": resource, "A": {}, "B": {}, "C": {}, "Off": {"Condition": "No"}},
+        }));
+        dependencies(&stack.template, &stack.conditions).unwrap()["R"].clone()
+    }
+
+    #[test]
+    fn t2_references_create_dependencies() {
+        let table = [
+            (json!({"Ref": "A"}), "A"),
+            (json!({"Fn::GetAtt": ["A", "Arn"]}), "A"),
+            (json!({"Fn::GetAtt": "A.Arn.Deep"}), "A"),
+            (json!({"Fn::Sub": "${C} ${B.Arn} ${P} ${AWS::Region}"}), "B C"),
+            (json!({"Fn::Sub": ["${A} ${X}", {"X": {"Ref": "B"}, "A": "no"}]}), "B"),
+            (json!({"Fn::Join": ["", ["x", {"Ref": "A"}, {"Fn::Sub": "${B}"}]]}), "A B"),
+            (json!({"Fn::Select": [0, {"Fn::Split": ["/", {"Fn::Sub": "${A}"}]}]}), "A"),
+            (json!({"Fn::Base64": {"Fn::Join": ["", [{"Ref": "C"}, {"Ref": "A"}, {"Ref": "C"}]]}}), "A C"),
+            (json!({"Fn::FindInMap": ["B", {"Ref": "P"}, "A"]}), ""),
+            (json!({"Ref": "AWS::StackName"}), ""),
+            (json!({"Fn::If": ["Yes", {"Ref": "A"}, {"Ref": "B"}]}), "A"),
+            (json!({"Fn::If": ["No", {"Ref": "Off"}, {"Fn::If": ["Yes", {"Ref": "B"}, {"Ref": "C"}]}]}), "B"),
+            (json!({"Condition": "A", "Ref": "B"}), ""),
+        ];
+        for (expression, expected) in table {
+            let resource = json!({"Properties": {"List": [{"Deep": expression}]}});
+            assert_eq!(dependencies_of(&resource).join(" "), expected, "{expression}");
+        }
+    }
+
+    #[test]
+    fn t1_an_escaped_name_creates_no_dependency() {
+        assert_eq!(dependencies_of(&json!({"Properties": {"X": {"Fn::Sub": "${!A} ${B}"}}})), ["B"]);
+    }
+
+    #[test]
+    fn t13_depends_on_creates_dependencies_on_resources_that_exist() {
+        let table = [
+            (json!({"DependsOn": "A"}), "A"),
+            (json!({"DependsOn": ["C", "A"], "Properties": {"X": {"Ref": "B"}}}), "A B C"),
+            (json!({"DependsOn": ["Off", "A"]}), "A"),
+            (json!({"DependsOn": ["Nope"]}), ""),
+        ];
+        for (resource, expected) in table {
+            assert_eq!(dependencies_of(&resource).join(" "), expected, "{resource}");
+        }
+        let stack = Stack::new(json!({
+            "Conditions": {"No": {"Fn::Equals": ["a", "b"]}},
+            "Resources": {"Off": {"Condition": "No", "DependsOn": "A"}, "A": {}},
+        }));
+        assert_eq!(
+            dependencies(&stack.template, &stack.conditions).unwrap().keys().collect::<Vec<_>>(),
+            ["A"]
+        );
+    }
+
+    #[test]
+    fn the_error_names_the_resources_of_a_circular_dependency() {
+        let table = [
+            (json!({"A": {"Properties": {"X": {"Ref": "A"}}}}), "A → A"),
+            (
+                json!({
+                    "A": {"DependsOn": "B"}, "B": {"Properties": {"X": {"Fn::GetAtt": "C.Arn"}}},
+                    "C": {"Properties": {"X": {"Fn::Sub": "${B}"}}},
+                }),
+                "B → C → B",
+            ),
+        ];
+        for (resources, expected) in table {
+            let template = template(json!({ "Resources": resources }));
+            let error = dependencies(&template, &IndexMap::new()).unwrap_err();
+            assert_eq!(error.code(), Code::CircularDependency);
+            assert_eq!(error.message(), format!("resources depend on each other in a cycle: {expected}"));
+        }
+    }
+
+    #[test]
+    fn a_long_chain_of_dependencies_is_accepted() {
+        let resources: serde_json::Map<String, Value> = (0..5000)
+            .map(|i| (format!("R{i}"), json!({"Type": "T", "DependsOn": format!("R{}", i + 1)})))
+            .chain([("R5000".to_owned(), json!({"Type": "T"}))])
+            .collect();
+        let template = template(json!({ "Resources": resources }));
+        assert_eq!(dependencies(&template, &IndexMap::new()).unwrap().len(), 5001);
+    }
+}

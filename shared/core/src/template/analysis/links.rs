@@ -1,0 +1,229 @@
+//! Finds out which stacks a template refers to, before any record is read. This decides the order in which a
+//! run deploys its stacks.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use super::reads::{ReadTarget, cross_stack_calls};
+use crate::error::TemplateLocation;
+use crate::json::strings;
+use crate::name::{Account, ExportName, RecordKey};
+use crate::resource_types::facts;
+use crate::template::sections::outputs::evaluate_export_name;
+use crate::template::{
+    BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, bind, conditions, holds,
+};
+use crate::value::{Node, Reason};
+
+/// What a stack exports to other stacks and what it reads from them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Links {
+    /// The names of its exports.
+    pub exports: BTreeSet<ExportName>,
+    /// The names of the exports that it imports. They are in the same region as the stack (requirement E32).
+    pub imports: BTreeSet<ExportName>,
+    /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
+    pub outputs: BTreeSet<RecordKey>,
+    /// Those of other accounts.
+    pub outputs_of_other_accounts: BTreeSet<(Account, RecordKey)>,
+    /// The names of the SSM parameters that it makes.
+    pub parameters: BTreeSet<String>,
+    /// The names of those that its own parameters or dynamic references read.
+    pub read_parameters: BTreeSet<String>,
+}
+
+/// Returns the links of a template, as far as `sources` allow.
+///
+/// Some parameters may get their values from the record, which is not read yet. A name that depends on such a
+/// parameter is left out. If a condition depends on one, the links for both of its values are returned,
+/// because an unnecessary link only delays a stack, while a missing link may deploy it too early.
+///
+/// Errors of the template are ignored here, because [`crate::template::check()`] reports them.
+pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoParameters) -> Links {
+    let bound = bind(template, &with_unknown_parameters(template, sources)).unwrap_or_default();
+    let mut links = Links::default();
+    // A version may follow the name.
+    let read = bound.fetched.values().filter_map(|name| name.split(':').next());
+    links.read_parameters.extend(read.map(str::to_owned));
+    template.resources.values().for_each(|resource| links.add_references(&resource.properties));
+    // If a loop depends on a parameter that only the record has, the template cannot be expanded. Then the
+    // links outside of loops are returned.
+    let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
+    if let Ok(decided) = conditions(template, &bound, pseudo) {
+        links.add(template, &bound, &decided, pseudo);
+    } else {
+        for value in [true, false] {
+            let all: IndexMap<String, bool> =
+                template.conditions.keys().map(|name| (name.clone(), value)).collect();
+            links.add(template, &bound, &all, pseudo);
+        }
+    }
+    links
+}
+
+/// Returns the sources with an unknown value for each parameter that has no other value.
+fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> ParameterSources {
+    let mut sources = sources.clone();
+    for (name, parameter) in &template.parameters {
+        let given =
+            [&sources.run, &sources.manifest, &sources.previous].iter().any(|all| all.contains_key(name));
+        if !given && parameter.default.is_none() {
+            let unknown = Node::Unknown(Reason::Other(format!("parameter `{name}`")));
+            sources.passed.entry(name.clone()).or_insert(unknown);
+        }
+    }
+    sources
+}
+
+impl Links {
+    /// Adds the SSM parameters to which dynamic references point.
+    fn add_references(&mut self, value: &Value) {
+        let references = strings(value).flat_map(|text| text.split("{{resolve:ssm:").skip(1));
+        let names = references.filter_map(|rest| rest.split([':', '}']).next());
+        self.read_parameters.extend(names.map(str::to_owned));
+    }
+
+    /// Adds the links that exist under the given conditions.
+    fn add(
+        &mut self,
+        template: &Template,
+        bound: &BoundParameters,
+        conditions: &IndexMap<String, bool>,
+        pseudo: &PseudoParameters,
+    ) {
+        let lookups = Lookups::default();
+        let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
+        for call in cross_stack_calls(template, conditions) {
+            match call.target(&scope, &mut Vec::new()) {
+                Some(ReadTarget::Export(name)) => {
+                    self.imports.insert(name);
+                }
+                Some(ReadTarget::Output(read)) => match read.other_account(&pseudo.account) {
+                    Some(account) => drop(self.outputs_of_other_accounts.insert((account, read.source))),
+                    None => drop(self.outputs.insert(read.source)),
+                },
+                None => {}
+            }
+        }
+        let text_of = |name: &str, expression: &Value| {
+            let text = evaluate_export_name(name, expression, &scope, &TemplateLocation::default()).ok()?;
+            text.as_plain().map(str::to_owned)
+        };
+        for (name, output) in &template.outputs {
+            if holds(output.condition.as_deref(), conditions) {
+                self.exports.extend(
+                    output
+                        .export_name
+                        .as_ref()
+                        .and_then(|expression| text_of(name, expression))
+                        .map(ExportName::from),
+                );
+            }
+        }
+        for (name, resource) in &template.resources {
+            let Some(property) = facts(&resource.type_name).parameter_name else { continue };
+            let is_made = holds(resource.condition.as_deref(), conditions);
+            let expression = if is_made { resource.properties.get(property) } else { None };
+            self.parameters.extend(expression.and_then(|expression| text_of(name, expression)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::template::testing::{pseudo, template};
+    use serde_json::json;
+
+    /// Returns the exports, imports and outputs of a stack whose parameter `Given` is `g`.
+    fn links_of(document: Value) -> [String; 3] {
+        let mut document = document;
+        document["Parameters"] = json!({
+            "Env": {"Type": "String", "Default": "dev"},
+            "Given": {"Type": "String"},
+            "Missing": {"Type": "String"},
+            "MissingList": {"Type": "CommaDelimitedList"},
+            "Password": {"Type": "String", "NoEcho": true},
+        });
+        let sources =
+            ParameterSources { run: [("Given".to_owned(), json!("g"))].into(), ..Default::default() };
+        let Links { exports, imports, outputs, .. } = links(&template(document), &sources, &pseudo());
+        let join = |names: BTreeSet<ExportName>| names.into_iter().collect::<Vec<_>>().join(" ");
+        [join(exports), join(imports), join(outputs.iter().map(|read| read.to_string().into()).collect())]
+    }
+
+    fn importing(argument: &Value) -> Value {
+        json!({"Resources": {"R": {"Properties": {"P": {"Fn::ImportValue": argument}}}}})
+    }
+
+    #[test]
+    fn names_are_evaluated_as_far_as_their_parameters_are_known() {
+        let table = [
+            (json!("X"), "X"),
+            (json!({"Fn::Sub": "${Env}-${Given}-${AWS::Region}"}), "dev-g-eu-west-1"),
+            (json!({"Fn::Sub": "${Missing}-x"}), ""),
+            (json!({"Ref": "Password"}), ""),
+            (json!({"Fn::Select": [0, {"Ref": "MissingList"}]}), ""),
+            (json!({"Ref": "R"}), ""),
+            (json!({"Ref": "Nothing"}), ""),
+            (json!(1), ""),
+        ];
+        for (argument, expected) in table {
+            assert_eq!(links_of(importing(&argument)), ["", expected, ""], "{argument}");
+            let output = json!({"Outputs": {"O": {"Value": "v", "Export": {"Name": argument}}}});
+            let expected = if argument == json!(1) { "1" } else { expected };
+            assert_eq!(links_of(output), [expected, "", ""], "{argument}");
+        }
+        let read = |argument: Value| {
+            links_of(json!({"Outputs": {"O": {"Value": {"Fn::GetStackOutput": argument}}}}))
+        };
+        let net = json!({"StackName": "Net", "OutputName": "Vpc"});
+        assert_eq!(read(net), ["", "", "Net (eu-west-1)"]);
+        let abroad =
+            json!({"StackName": {"Fn::Sub": "Net-${Env}"}, "OutputName": "Vpc", "Region": "US-EAST-1"});
+        assert_eq!(read(abroad), ["", "", "Net-dev (us-east-1)"]);
+        let through = |account: &str| {
+            let role = format!("arn:aws:iam::{account}:role/reader");
+            read(json!({"StackName": "Net", "OutputName": "Vpc", "RoleArn": role}))
+        };
+        assert_eq!(through("123456789012"), ["", "", "Net (eu-west-1)"]);
+        assert_eq!(through("111122223333"), ["", "", ""]);
+        // A name that is not known does not hide the other imports.
+        let mut both = importing(&json!("X"));
+        both["Resources"]["R"]["Properties"]["Q"] = json!({"Fn::ImportValue": {"Ref": "Missing"}});
+        assert_eq!(links_of(both), ["", "X", ""]);
+    }
+
+    #[test]
+    fn ssm_parameters_are_links() {
+        let template = template(json!({
+            "Parameters": {"Vpc": {"Type": "AWS::SSM::Parameter::Value<String>", "Default": "/net/vpc:3"}},
+            "Resources": {"P": {"Type": "AWS::SSM::Parameter", "Properties": {
+                "Name": {"Fn::Sub": "/${AWS::Region}/p"}, "Value": "a {{resolve:ssm:/net/zone:2}}",
+            }}},
+        }));
+        let found = links(&template, &ParameterSources::default(), &pseudo());
+        assert_eq!(found.parameters, ["/eu-west-1/p".to_owned()].into());
+        assert_eq!(found.read_parameters, ["/net/vpc".to_owned(), "/net/zone".to_owned()].into());
+    }
+
+    #[test]
+    fn links_that_may_exist_are_returned_and_links_that_do_not_exist_are_not() {
+        let under = |condition: Value| {
+            links_of(json!({
+                "Conditions": {"Is": condition},
+                "Resources": {
+                    "A": {"Properties": {"P": {"Fn::If": ["Is", {"Fn::ImportValue": "yes"}, {"Fn::ImportValue": "no"}]}}},
+                    "B": {"Condition": "Is", "Properties": {"P": {"Fn::ImportValue": "in"}}},
+                },
+                "Outputs": {"O": {"Condition": "Is", "Value": "v", "Export": {"Name": "out"}}},
+            }))
+        };
+        assert_eq!(under(json!({"Fn::Equals": [{"Ref": "Env"}, "dev"]})), ["out", "in yes", ""]);
+        assert_eq!(under(json!({"Fn::Equals": [{"Ref": "Env"}, "prod"]})), ["", "no", ""]);
+        assert_eq!(under(json!({"Fn::Equals": [{"Ref": "Missing"}, "prod"]})), ["out", "in no yes", ""]);
+    }
+}

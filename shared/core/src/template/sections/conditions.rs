@@ -1,0 +1,193 @@
+//! Decides the conditions of a template, which may refer to each other in any order (requirement T5).
+
+use indexmap::IndexMap;
+use serde_json::Value;
+
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::template::analysis::analyzer::{Analyzer, Context, unknown_condition};
+use crate::template::intrinsic;
+use crate::template::syntax::path::Path;
+use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Template};
+
+/// Decides every condition and returns the results in template order.
+///
+/// # Errors
+/// Returns all malformed expressions at once. If there are none, it returns the first error of the
+/// evaluation: for example [`Code::CircularDependency`], which names the circle, or
+/// [`Code::UnresolvedReference`] for a condition that depends on a value that is not known before the deploy.
+pub fn conditions(
+    template: &Template,
+    bound: &BoundParameters,
+    pseudo: &PseudoParameters,
+) -> Result<IndexMap<String, bool>> {
+    if template.unexpanded.is_some() {
+        let message = "the conditions of a template were evaluated before its loops were expanded";
+        return Err(Error::new(Code::InternalError, message));
+    }
+    let undecided = IndexMap::new();
+    let root = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
+    let root = Path::Root(&root);
+    let mut analyzer = Analyzer::new(template, &undecided, Context::Condition);
+    for (name, expression) in &template.conditions {
+        analyzer.visit_condition(expression, &root.key(name));
+    }
+    Error::all(analyzer.errors)?;
+    let lookups = Lookups::default();
+    let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
+    let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
+    let mut decided = IndexMap::with_capacity(template.conditions.len());
+    for name in template.conditions.keys() {
+        decided.insert(name.clone(), evaluator.evaluate_named(name, &root.key(name))?);
+    }
+    Ok(decided)
+}
+
+/// Decides the conditions that depend only on known values, and leaves out the others.
+pub(crate) fn known_conditions(
+    template: &Template,
+    bound: &BoundParameters,
+    pseudo: &PseudoParameters,
+) -> IndexMap<String, bool> {
+    let undecided = IndexMap::new();
+    let lookups = Lookups::default();
+    let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
+    let root = TemplateLocation::stack(template.stack.as_str());
+    let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
+    let decide = |name: &String| {
+        evaluator.waiting.clear();
+        Some((name.clone(), evaluator.evaluate_named(name, &Path::Root(&root)).ok()?))
+    };
+    template.conditions.keys().filter_map(decide).collect()
+}
+
+/// Evaluates conditions. Each is evaluated once, when it is needed for the first time.
+pub(crate) struct ConditionEvaluator<'a> {
+    pub scope: Scope<'a>,
+    decided: IndexMap<&'a str, bool>,
+    /// The conditions whose evaluation has begun. Each waits for the next one, so a name that occurs twice is
+    /// a circle.
+    waiting: Vec<&'a str>,
+}
+
+impl<'a> ConditionEvaluator<'a> {
+    /// Evaluates the condition that the template declares under a name.
+    pub(crate) fn evaluate_named(&mut self, name: &str, at: &Path<'_>) -> Result<bool> {
+        if let Some(value) = self.decided.get(name) {
+            return Ok(*value);
+        }
+        let template: &'a Template = self.scope.template;
+        let Some((name, expression)) = template.conditions.get_key_value(name) else {
+            return Err(unknown_condition(template, name, at));
+        };
+        if let Some(start) = self.waiting.iter().position(|waiting| waiting == name) {
+            let circle: Vec<&str> = self.waiting.iter().skip(start).copied().chain([name.as_str()]).collect();
+            let message = format!("conditions depend on each other in a cycle: {}", circle.join(" → "));
+            return Err(Error::new(Code::CircularDependency, message)
+                .detail("circle", circle)
+                .place(&at.place()));
+        }
+        self.waiting.push(name);
+        let root = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
+        let value = self.evaluate(expression, &Path::Root(&root).key(name))?;
+        self.waiting.pop();
+        self.decided.insert(name, value);
+        Ok(value)
+    }
+
+    /// Evaluates a condition function such as `Fn::Equals`.
+    pub fn evaluate(&mut self, expression: &Value, at: &Path<'_>) -> Result<bool> {
+        if let Some((function, argument)) = intrinsic::condition_call(expression)
+            && let intrinsic::Evaluate::Condition(evaluate) = &function.evaluate
+        {
+            return evaluate(argument, self, &at.key(function.name));
+        }
+        Err(intrinsic::not_a_condition(expression, at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::template::testing::{pseudo, template};
+    use crate::template::{ParameterSources, bind};
+    use serde_json::json;
+
+    fn decided(conditions_: &Value) -> Result<Vec<(String, bool)>> {
+        let template = template(json!({
+            "Parameters": {
+                "Env": {"Type": "String", "Default": "dev"},
+                "Secret": {"Type": "String", "NoEcho": true, "Default": ""},
+                "List": {"Type": "CommaDelimitedList", "Default": "a,b"},
+            },
+            "Mappings": {"M": {"dev": {"on": true}}},
+            "Resources": {"Topic": {}},
+            "Conditions": conditions_,
+        }));
+        let bound = bind(&template, &ParameterSources::default()).unwrap();
+        Ok(conditions(&template, &bound, &pseudo())?.into_iter().collect())
+    }
+
+    #[test]
+    fn t5_conditions_in_any_declaration_order() {
+        let values = decided(&json!({
+            "Both": {"Fn::And": [{"Condition": "Dev"}, {"Condition": "West"}]},
+            "Other": {"Fn::Not": [{"Condition": "Both"}]},
+            "Dev": {"Fn::Equals": [{"Ref": "Env"}, "dev"]},
+            "West": {"Fn::Equals": [{"Ref": "AWS::Region"}, "eu-west-1"]},
+            "Mapped": {"Fn::Equals": [{"Fn::FindInMap": ["M", {"Ref": "Env"}, "on"]}, "true"]},
+            "Alias": {"Condition": "Other"},
+        }))
+        .unwrap();
+        let expected = [
+            ("Both", true),
+            ("Other", false),
+            ("Dev", true),
+            ("West", true),
+            ("Mapped", true),
+            ("Alias", false),
+        ];
+        assert_eq!(values, expected.map(|(name, value)| (name.to_owned(), value)));
+    }
+
+    #[test]
+    fn t5_circular_and_unknown_conditions_are_named() {
+        let error = decided(&json!({
+            "A": {"Fn::Not": [{"Condition": "B"}]},
+            "B": {"Fn::Or": [{"Condition": "C"}, {"Fn::Equals": ["a", "b"]}]},
+            "C": {"Condition": "B"},
+        }))
+        .unwrap_err();
+        assert_eq!(error.code(), Code::CircularDependency);
+        assert_eq!(error.message(), "conditions depend on each other in a cycle: B → C → B");
+        let error =
+            decided(&json!({"IsProd": {"Condition": "A"}, "B": {"Condition": "IsPord"}})).unwrap_err();
+        assert_eq!(error.code(), Code::UnresolvedReference);
+        assert_eq!(error.details()["errors"].as_array().unwrap().len(), 2);
+        assert_eq!(error.details()["errors"][1]["hint"], "did you mean `IsProd`?");
+    }
+
+    #[test]
+    fn expressions_that_are_not_conditions_are_refused() {
+        let table = [
+            (json!("yes"), Code::InvalidIntrinsic),
+            (json!(true), Code::InvalidIntrinsic),
+            (json!({"Ref": "Env"}), Code::InvalidIntrinsic),
+            (json!({"Fn::Equals": ["a"]}), Code::InvalidIntrinsic),
+            (json!({"Fn::Equals": [{"Ref": "List"}, "a"]}), Code::InvalidIntrinsic),
+            (json!({"Fn::And": [{"Fn::Equals": ["a", "a"]}]}), Code::InvalidIntrinsic),
+            (json!({"Fn::Not": {"Fn::Equals": ["a", "a"]}}), Code::InvalidIntrinsic),
+            (json!({"Fn::Equals": [{"Ref": "Topic"}, "a"]}), Code::InvalidIntrinsic),
+            (json!({"Fn::Equals": [{"Fn::If": ["C", "a", "b"]}, "a"]}), Code::InvalidIntrinsic),
+            (json!({"Fn::Equals": [{"Ref": "Nope"}, "a"]}), Code::UnresolvedReference),
+            (json!({"Fn::Contains": [["a"], "a"]}), Code::UnsupportedIntrinsic),
+            (json!({"Fn::Equals": [{"Fn::ImportValue": "x"}, "a"]}), Code::InvalidIntrinsic),
+            (json!({"Fn::Equals": [{"Fn::GetStackOutput": {}}, "a"]}), Code::InvalidIntrinsic),
+            (json!({"Fn::ImportValue": "x"}), Code::InvalidIntrinsic),
+        ];
+        for (expression, code) in table {
+            let error = decided(&json!({ "C": expression })).unwrap_err();
+            assert_eq!(error.code(), code, "{expression} {error}");
+            assert!(error.where_().unwrap().path.starts_with(&["Conditions".into(), "C".into()]));
+        }
+    }
+}

@@ -1,0 +1,330 @@
+//! Reads the declarations of parameters and checks values against their constraints (requirement T9).
+//!
+//! Source: AWS CloudFormation User Guide, "Parameters".
+
+use regex_lite::Regex;
+use serde_json::{Map, Value};
+
+use crate::error::{TemplateLocation, nearest};
+use crate::json;
+use crate::template::intrinsic;
+use crate::template::syntax::parse::{Reader, kind};
+
+const ATTRIBUTES: &[&str] = &[
+    "Type",
+    "Default",
+    "NoEcho",
+    "AllowedValues",
+    "AllowedPattern",
+    "MinLength",
+    "MaxLength",
+    "MinValue",
+    "MaxValue",
+    "ConstraintDescription",
+    "Description",
+];
+
+/// The types whose values are strings. They are also allowed in `List<…>`.
+const STRING_TYPES: &[&str] = &[
+    "String",
+    "AWS::EC2::AvailabilityZone::Name",
+    "AWS::EC2::Image::Id",
+    "AWS::EC2::Instance::Id",
+    "AWS::EC2::KeyPair::KeyName",
+    "AWS::EC2::SecurityGroup::GroupName",
+    "AWS::EC2::SecurityGroup::Id",
+    "AWS::EC2::Subnet::Id",
+    "AWS::EC2::VPC::Id",
+    "AWS::EC2::Volume::Id",
+    "AWS::Route53::HostedZone::Id",
+    "AWS::SSM::Parameter::Name",
+];
+
+/// The form that the values of a parameter have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ParameterType {
+    /// `String` and the AWS-specific types.
+    #[default]
+    String,
+    /// `Number`. A value must be a number, but expressions get it as a string.
+    Number,
+    /// `CommaDelimitedList` and `List<…>` of string types.
+    List,
+    /// `List<Number>`
+    NumberList,
+    /// `AWS::SSM::Parameter::Value<…>`. The given value is the name of an SSM parameter, and expressions get
+    /// the value of that SSM parameter.
+    Fetched,
+    /// `AWS::SSM::Parameter::Value<List<…>>` and `AWS::SSM::Parameter::Value<CommaDelimitedList>`, whose SSM
+    /// parameter contains a list.
+    FetchedList,
+}
+
+impl ParameterType {
+    pub fn parse(name: &str) -> Option<Self> {
+        let inner = |prefix: &str| name.strip_prefix(prefix)?.strip_suffix('>');
+        Some(match name {
+            "Number" => Self::Number,
+            "CommaDelimitedList" => Self::List,
+            "List<Number>" => Self::NumberList,
+            _ if STRING_TYPES.contains(&name) => Self::String,
+            _ if inner("List<").is_some_and(|inner| STRING_TYPES.contains(&inner)) => Self::List,
+            _ => match Self::parse(inner("AWS::SSM::Parameter::Value<")?)? {
+                Self::String => Self::Fetched,
+                Self::List => Self::FetchedList,
+                _ => return None,
+            },
+        })
+    }
+
+    /// Whether the given value is the name of an SSM parameter.
+    pub const fn is_fetched(self) -> bool {
+        matches!(self, Self::Fetched | Self::FetchedList)
+    }
+
+    pub const fn is_list(self) -> bool {
+        matches!(self, Self::List | Self::NumberList)
+    }
+
+    const fn is_number(self) -> bool {
+        matches!(self, Self::Number | Self::NumberList)
+    }
+}
+
+/// A parameter as a template declares it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Parameter {
+    pub kind: ParameterType,
+    pub type_name: String,
+    /// The default as a string. The elements of a list are separated by commas.
+    pub default: Option<String>,
+    pub no_echo: bool,
+    pub allowed_values: Option<Vec<String>>,
+    /// A Java regular expression that must match the whole value.
+    pub allowed_pattern: Option<String>,
+    /// The length in characters.
+    pub min_length: Option<u64>,
+    pub max_length: Option<u64>,
+    pub min_value: Option<f64>,
+    pub max_value: Option<f64>,
+    pub constraint_description: Option<String>,
+    pub description: Option<String>,
+}
+
+/// Whether a type is AWS-specific, so that its values refer to something that exists in the account.
+pub(super) fn is_aws_specific(name: &str) -> bool {
+    name != "String" && STRING_TYPES.contains(&name)
+}
+
+impl Parameter {
+    /// Returns the type, or for `List<…>` the type of the elements.
+    pub(super) fn element_type(&self) -> &str {
+        let name = self.type_name.as_str();
+        name.strip_prefix("List<").and_then(|inner| inner.strip_suffix('>')).unwrap_or(name)
+    }
+
+    /// Whether the given value is the name of an SSM parameter.
+    pub fn is_fetched(&self) -> bool {
+        self.kind.is_fetched()
+    }
+
+    /// Reads a declaration. The result is `None` only if `reader` has got an error.
+    pub(crate) fn read(
+        declaration: Map<String, Value>,
+        reader: &mut Reader,
+        at: &TemplateLocation,
+    ) -> Option<Parameter> {
+        let name = at.path.last().map(String::as_str).unwrap_or_default();
+        let mut parameter = Parameter::default();
+
+        for (key, value) in declaration {
+            let at = &at.down(key.as_str());
+            match key.as_str() {
+                "Type" => parameter.type_name = reader.string(value, at)?,
+                "Default" => parameter.default = scalar(&value, reader, at),
+                "NoEcho" => match value {
+                    Value::Bool(flag) => parameter.no_echo = flag,
+                    Value::String(text) if text.eq_ignore_ascii_case("true") => parameter.no_echo = true,
+                    Value::String(text) if text.eq_ignore_ascii_case("false") => {}
+                    // If it is unclear whether the value is a secret, it is treated as one.
+                    _ => {
+                        parameter.no_echo = true;
+                        reader.add_error("`NoEcho` must be true or false", at);
+                    }
+                },
+                "AllowedValues" => match value {
+                    Value::Array(items) => {
+                        let texts = items.iter().filter_map(|item| scalar(item, reader, at));
+                        parameter.allowed_values = Some(texts.collect());
+                    }
+                    other => {
+                        reader.add_error(format!("`AllowedValues` must be a list, not {}", kind(&other)), at);
+                    }
+                },
+                "AllowedPattern" => parameter.allowed_pattern = reader.string(value, at),
+                "MinLength" => parameter.min_length = number(&value, reader, at),
+                "MaxLength" => parameter.max_length = number(&value, reader, at),
+                "MinValue" => parameter.min_value = number(&value, reader, at),
+                "MaxValue" => parameter.max_value = number(&value, reader, at),
+                "ConstraintDescription" => parameter.constraint_description = reader.string(value, at),
+                "Description" => parameter.description = reader.string(value, at),
+                other => reader.add_unknown_key(other, "an attribute of a parameter", ATTRIBUTES, at),
+            }
+        }
+
+        if parameter.type_name.is_empty() {
+            reader.add_error(format!("parameter `{name}` has no `Type`"), at);
+        } else if let Some(kind) = ParameterType::parse(&parameter.type_name) {
+            parameter.kind = kind;
+        } else {
+            let known = STRING_TYPES.iter().copied().chain(["Number", "List<Number>", "CommaDelimitedList"]);
+            let near = nearest(&parameter.type_name, known).map(|near| format!("; did you mean `{near}`?"));
+            let message =
+                format!("`{}` is not a parameter type{}", parameter.type_name, near.unwrap_or_default());
+            reader.add_error(message, at);
+        }
+        Some(parameter)
+    }
+
+    /// Returns the constraint that a value or an element of a list violates, such as "must be a number". The
+    /// text never contains the value.
+    pub(super) fn violation(&self, value: &str) -> Option<String> {
+        if self.kind.is_number() {
+            let Some(number) = value.trim().parse::<f64>().ok().filter(|number| number.is_finite()) else {
+                return Some("must be a number".to_owned());
+            };
+            if let Some(min) = self.min_value.filter(|min| number < *min) {
+                return Some(format!("must be at least {min}"));
+            }
+            if let Some(max) = self.max_value.filter(|max| number > *max) {
+                return Some(format!("must be at most {max}"));
+            }
+        }
+        let length = value.chars().count() as u64;
+        if let Some(min) = self.min_length.filter(|min| length < *min) {
+            return Some(format!("must be at least {min} characters long"));
+        }
+        if let Some(max) = self.max_length.filter(|max| length > *max) {
+            return Some(format!("must be at most {max} characters long"));
+        }
+        if let Some(allowed) = &self.allowed_values
+            && !allowed.iter().any(|allowed| allowed == value)
+        {
+            // The allowed values of a secret are not shown.
+            let list = allowed.iter().map(|value| format!("`{value}`")).collect::<Vec<_>>().join(", ");
+            return Some(if self.no_echo {
+                "must be one of the allowed values".to_owned()
+            } else {
+                format!("must be one of {list}")
+            });
+        }
+        if let Some(pattern) = &self.allowed_pattern
+            && self.pattern().is_some_and(|regex| !regex.is_match(value))
+        {
+            return Some(format!("must match the pattern `{pattern}`"));
+        }
+        None
+    }
+
+    /// Returns a regular expression that matches whole values. The result is `None` if the declaration has no
+    /// pattern, or if the pattern uses Java syntax that is not supported here: look-around, back references
+    /// or Unicode classes.
+    pub(crate) fn pattern(&self) -> Option<Regex> {
+        let pattern = self.allowed_pattern.as_deref()?;
+        Regex::new(&format!(r"\A(?:{pattern})\z")).ok()
+    }
+}
+
+/// Reads a default or an allowed value, and reports an error if it is not a string, a number or a boolean.
+fn scalar(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<String> {
+    let text = json::scalar(value);
+    if let Some(call) = value.as_object().and_then(intrinsic::call) {
+        reader.add_unsupported(&format!("`{}` in the declaration of a parameter", call.name), at);
+    } else if text.is_none() {
+        reader.add_error(format!("a value of a parameter must be a string, not {}", kind(value)), at);
+    }
+    text
+}
+
+/// Reads a number, which may be written as a string.
+fn number<T: std::str::FromStr>(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<T> {
+    let number = json::scalar(value).and_then(|text| text.parse().ok());
+    if number.is_none() {
+        reader.add_error(format!("`{}` must be a number", at.path.last().map_or("", String::as_str)), at);
+    }
+    number
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn parameter(declaration: &Value) -> Parameter {
+        let mut reader = Reader { errors: Vec::new() };
+        let declaration = declaration.as_object().unwrap().clone();
+        let parameter =
+            Parameter::read(declaration, &mut reader, &TemplateLocation::stack("Web").down("P")).unwrap();
+        assert_eq!(reader.errors, []);
+        parameter
+    }
+
+    #[test]
+    fn parameter_types_are_recognized() {
+        let table = [
+            ("String", Some(ParameterType::String)),
+            ("Number", Some(ParameterType::Number)),
+            ("CommaDelimitedList", Some(ParameterType::List)),
+            ("List<Number>", Some(ParameterType::NumberList)),
+            ("AWS::EC2::VPC::Id", Some(ParameterType::String)),
+            ("List<AWS::EC2::Subnet::Id>", Some(ParameterType::List)),
+            ("AWS::SSM::Parameter::Value<String>", Some(ParameterType::Fetched)),
+            ("AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>", Some(ParameterType::Fetched)),
+            ("AWS::SSM::Parameter::Value<List<String>>", Some(ParameterType::FetchedList)),
+            ("AWS::SSM::Parameter::Value<CommaDelimitedList>", Some(ParameterType::FetchedList)),
+            ("AWS::SSM::Parameter::Value<List<AWS::EC2::Subnet::Id>>", Some(ParameterType::FetchedList)),
+            ("AWS::SSM::Parameter::Value<Number>", None),
+            ("AWS::SSM::Parameter::Value<AWS::SSM::Parameter::Value<String>>", None),
+            ("AWS::SSM::Parameter::Name", Some(ParameterType::String)),
+            ("List<AWS::EC2::Nothing>", None),
+            ("string", None),
+        ];
+        for (name, expected) in table {
+            assert_eq!(ParameterType::parse(name), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn t9_constraints() {
+        let table = [
+            (json!({"Type": "Number"}), "1.5", None),
+            (json!({"Type": "Number"}), "x", Some("must be a number")),
+            (json!({"Type": "Number"}), "inf", Some("must be a number")),
+            (json!({"Type": "Number", "MinValue": 2}), "1", Some("must be at least 2")),
+            (json!({"Type": "Number", "MaxValue": "2"}), "3", Some("must be at most 2")),
+            (json!({"Type": "String", "MinLength": "2"}), "ä", Some("must be at least 2 characters long")),
+            (json!({"Type": "String", "MaxLength": 2}), "äöü", Some("must be at most 2 characters long")),
+            (json!({"Type": "String", "AllowedValues": ["a", 1]}), "1", None),
+            (json!({"Type": "String", "AllowedValues": ["a", 1]}), "2", Some("must be one of `a`, `1`")),
+            (json!({"Type": "String", "AllowedPattern": "[a-z]+|x"}), "abc", None),
+            (
+                json!({"Type": "String", "AllowedPattern": "[a-z]+|x"}),
+                "abc1",
+                Some("must match the pattern `[a-z]+|x`"),
+            ),
+            (json!({"Type": "String", "AllowedPattern": "(?=x)y"}), "abc", None),
+            (
+                json!({"Type": "String", "NoEcho": "true", "AllowedValues": ["hunter2"]}),
+                "x",
+                Some("must be one of the allowed values"),
+            ),
+        ];
+        for (declaration, value, expected) in table {
+            assert_eq!(
+                parameter(&declaration).violation(value).as_deref(),
+                expected,
+                "{declaration} {value}"
+            );
+        }
+    }
+}

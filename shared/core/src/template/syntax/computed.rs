@@ -1,0 +1,330 @@
+//! Evaluates computed names and computed policies, such as `{"Ref": {"Fn::Sub": …}}` and
+//! `{"DeletionPolicy": {"Fn::If": …}}`.
+//!
+//! This happens when loops are expanded. Afterwards every `Ref` and `Fn::GetAtt` contains a literal name,
+//! from which the dependencies of resources can be read.
+//!
+//! Source: AWS CloudFormation User Guide, "`Ref`", "`Fn::GetAtt`", "`DeletionPolicy`" (transform
+//! `AWS::LanguageExtensions`). Policies need no transform (cfn-lint pull request 2784).
+
+use indexmap::IndexMap;
+use serde_json::{Map, Value};
+
+use super::loops::{LANGUAGE_EXTENSIONS, any_map};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::LogicalId;
+use crate::template::evaluate::evaluate;
+use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Template, conditions};
+use crate::value::Node;
+
+/// The attributes of a resource that may be computed.
+const POLICIES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
+
+/// Recognizes a call whose argument computes the name of a resource or parameter: `{"Ref": {…}}` or
+/// `{"Fn::GetAtt": [{…}, attribute]}`. Returns the function and the expression of the name.
+pub(super) fn computed_name(map: &Map<String, Value>) -> Option<(&str, &Value)> {
+    if map.len() != 1 {
+        return None;
+    }
+    let (function, argument) = map.iter().next()?;
+    let name = match function.as_str() {
+        "Ref" => argument,
+        "Fn::GetAtt" => argument.get(0)?,
+        _ => return None,
+    };
+    name.is_object().then_some((function.as_str(), name))
+}
+
+/// Returns the logical id, the attribute and the expression of each computed policy.
+pub(super) fn computed_policies(
+    document: &Map<String, Value>,
+) -> impl Iterator<Item = (&str, &'static str, &Value)> {
+    let resources = document.get("Resources").and_then(Value::as_object).into_iter().flatten();
+    resources.flat_map(|(logical_id, resource)| {
+        POLICIES.into_iter().filter_map(move |policy| {
+            let expression = resource.get(policy).filter(|value| value.is_object())?;
+            Some((logical_id.as_str(), policy, expression))
+        })
+    })
+}
+
+impl Template {
+    /// Replaces computed names and policies in the document by their values. They may depend on parameters,
+    /// mappings and conditions.
+    pub(super) fn compute_names_and_policies(
+        &self,
+        document: &mut Map<String, Value>,
+        has_extensions: bool,
+        bound: &BoundParameters,
+        pseudo: &PseudoParameters,
+    ) -> Result<()> {
+        let mut policies: Vec<(String, &str, Value)> = computed_policies(document)
+            .map(|(logical_id, policy, expression)| (logical_id.to_owned(), policy, expression.clone()))
+            .collect();
+        if policies.is_empty() && !any_map(document, &|map| computed_name(map).is_some()) {
+            return Ok(());
+        }
+
+        for (logical_id, policy, _) in &policies {
+            if let Some(resource) = document["Resources"][logical_id].as_object_mut() {
+                resource.shift_remove(*policy);
+            }
+        }
+
+        // Names in conditions are computed first, because the conditions must be decided before the rest can
+        // be computed.
+        let root = TemplateLocation::stack(self.stack.as_str());
+        let mut undecided = Self { unexpanded: None, ..self.parse_again(document)? };
+        let none = IndexMap::new();
+        let lookups = Lookups::default();
+        let scope = Scope::before_deploy(&undecided, bound, &none, pseudo, &lookups);
+        let mut in_conditions = Computation { scope, has_extensions, errors: Vec::new() };
+        if let Some(Value::Object(entries)) = document.get_mut("Conditions") {
+            in_conditions.compute_names_in_map(entries, &root.down("Conditions"));
+        }
+        Error::all(in_conditions.errors)?;
+
+        for (name, expression) in document.get("Conditions").and_then(Value::as_object).into_iter().flatten()
+        {
+            undecided.conditions.insert(name.clone(), expression.clone());
+        }
+        let conditions = conditions(&undecided, bound, pseudo)?;
+        let scope = Scope::before_deploy(&undecided, bound, &conditions, pseudo, &lookups);
+        let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
+
+        let resources = root.down("Resources");
+        for (logical_id, policy, expression) in &mut policies {
+            let at = resources.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(*policy);
+            computation.compute_names(expression, &at);
+            if let Some(text) = computation.evaluate_string(policy, expression, &at) {
+                document["Resources"][&*logical_id][*policy] = Value::String(text);
+            }
+        }
+
+        for (logical_id, resource) in
+            document.get_mut("Resources").and_then(Value::as_object_mut).into_iter().flatten()
+        {
+            let at = self.properties_place(&LogicalId::unchecked(logical_id));
+            // This starts inside of `Properties`, because a resource whose only property is called `Ref` has
+            // no computed name.
+            if let Some(Value::Object(properties)) = resource.get_mut("Properties") {
+                computation.compute_names_in_map(properties, &at);
+            }
+        }
+
+        if let Some(Value::Object(outputs)) = document.get_mut("Outputs") {
+            computation.compute_names_in_map(outputs, &root.down("Outputs"));
+        }
+
+        Error::all(computation.errors)
+    }
+}
+
+/// Evaluates the names and policies that must be known before the dependency graph.
+struct Computation<'c> {
+    scope: Scope<'c>,
+    /// Whether the template declares the transform `AWS::LanguageExtensions`.
+    has_extensions: bool,
+    errors: Vec<Error>,
+}
+
+impl Computation<'_> {
+    fn compute_names_in_map(&mut self, entries: &mut Map<String, Value>, at: &TemplateLocation) {
+        for (key, item) in entries.iter_mut() {
+            self.compute_names(item, &at.down(key.as_str()));
+        }
+    }
+
+    /// Replaces all computed names in a value by literal ones. Inner names are computed first, because outer
+    /// ones may depend on them.
+    fn compute_names(&mut self, value: &mut Value, at: &TemplateLocation) {
+        match value {
+            Value::Array(items) => {
+                for (index, item) in items.iter_mut().enumerate() {
+                    self.compute_names(item, &at.down(index.to_string()));
+                }
+            }
+            Value::Object(map) => {
+                self.compute_names_in_map(map, at);
+                let Some((function, expression)) = computed_name(map) else { return };
+                let function = function.to_owned();
+                let expression = expression.clone();
+                let at = at.down(function.as_str());
+                if !self.has_extensions {
+                    let message = format!("`{function}` needs a literal name");
+                    self.errors.push(
+                        Error::new(Code::InvalidIntrinsic, message)
+                            .hint(format!("to compute the name, add the transform `{LANGUAGE_EXTENSIONS}`"))
+                            .detail("fragment", function)
+                            .place(&at),
+                    );
+                } else if let Some(text) = self.evaluate_string(&function, &expression, &at) {
+                    match map.get_mut(&function) {
+                        Some(Value::Array(items)) => items[0] = Value::String(text),
+                        Some(name) => *name = Value::String(text),
+                        None => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Evaluates an expression that must be a string. Returns `None` for a policy that is `AWS::NoValue`, and
+    /// after an error.
+    fn evaluate_string(&mut self, key: &str, expression: &Value, at: &TemplateLocation) -> Option<String> {
+        match evaluate(expression, &self.scope, at) {
+            Ok(Node::NoValue) if POLICIES.contains(&key) => {}
+            Ok(node) => match node.as_plain() {
+                Some(text) => return Some(text.to_owned()),
+                None => self.errors.push(
+                    Error::new(
+                        Code::InvalidIntrinsic,
+                        format!("`{key}` needs a string that is known before the deploy"),
+                    )
+                    .hint("compute it from parameters, mappings and conditions")
+                    .detail("fragment", key)
+                    .place(at),
+                ),
+            },
+            Err(error) => self.errors.push(error),
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::loops::tests::{expanded, topic};
+    use super::*;
+    use crate::template::testing::pseudo;
+    use crate::template::{BoundParameters, DeletionPolicy, dependencies};
+    use serde_json::json;
+
+    #[test]
+    fn policies_are_computed_from_parameters_and_conditions() {
+        let of = |policy: Value| {
+            let resource =
+                json!({"Type": "AWS::SNS::Topic", "DeletionPolicy": policy, "UpdateReplacePolicy": "Retain"});
+            let conditions = json!({"IsOne": {"Fn::Equals": [{"Ref": "One"}, "one"]}});
+            expanded(
+                json!({"Conditions": conditions, "Resources": {"Other": topic(&json!({})), "R": resource}}),
+            )
+            .map(|template| {
+                let resource = &template.resources["R"];
+                assert_eq!(resource.update_replace_policy, Some(DeletionPolicy::Retain));
+                resource.deletion_policy
+            })
+            .map_err(|error| (error.code(), error.where_().unwrap().path.join(".")))
+        };
+        let at = "Resources.R.DeletionPolicy";
+        let table = [
+            (json!({"Fn::If": ["IsOne", "Retain", "Delete"]}), Ok(Some(DeletionPolicy::Retain))),
+            (json!({"Fn::Select": [0, ["Snapshot"]]}), Ok(Some(DeletionPolicy::Snapshot))),
+            (json!({"Fn::If": ["IsOne", {"Ref": "AWS::NoValue"}, "Delete"]}), Ok(None)),
+            (json!({"Ref": "One"}), Err((Code::InvalidTemplate, at.to_owned()))),
+            (json!({"Ref": "Other"}), Err((Code::InvalidIntrinsic, at.to_owned()))),
+            (json!({"Ref": "Names"}), Err((Code::InvalidIntrinsic, at.to_owned()))),
+            (json!({"Fn::If": ["Nope", "a", "b"]}), Err((Code::UnresolvedReference, format!("{at}.Fn::If")))),
+        ];
+        for (policy, expected) in table {
+            assert_eq!(of(policy.clone()), expected, "{policy}");
+        }
+    }
+
+    #[test]
+    fn a_computed_policy_needs_no_transform() {
+        let document = json!({
+            "Conditions": {"Always": {"Fn::Equals": ["a", "a"]}},
+            "Resources": {"R": {"Type": "AWS::SNS::Topic", "DeletionPolicy": {"Fn::If": ["Always", "Retain", "Delete"]}}},
+        });
+        let template = Template::parse(document.to_string().as_bytes(), "App").unwrap();
+        let expanded = template.expand(&BoundParameters::default(), &pseudo()).unwrap();
+        assert_eq!(expanded.resources["R"].deletion_policy, Some(DeletionPolicy::Retain));
+    }
+
+    #[test]
+    fn names_are_computed_from_parameters_and_conditions() {
+        let of = |expression: Value| {
+            expanded(json!({
+                "Conditions": {
+                    "IsOne": {"Fn::Equals": [{"Ref": {"Fn::Join": ["", ["O", "ne"]]}}, "one"]},
+                    "Not": {"Fn::Not": [{"Condition": "IsOne"}]},
+                },
+                "Resources": {
+                    "Topicone": topic(&json!({})), "Other": topic(&json!({})),
+                    "R": topic(&json!({"Deep": [expression]})),
+                },
+            }))
+            .map(|template| template.resources["R"].properties["Deep"][0].clone())
+            .map_err(|error| (error.code(), error.where_().unwrap().path.join(".")))
+        };
+        let at = "Resources.R.Properties.Deep.0";
+        let sub = json!({"Fn::Sub": "Topic${One}"});
+        let table = [
+            (json!({"Ref": sub}), Ok(json!({"Ref": "Topicone"}))),
+            (json!({"Fn::GetAtt": [sub, "TopicArn"]}), Ok(json!({"Fn::GetAtt": ["Topicone", "TopicArn"]}))),
+            (
+                json!({"Fn::GetAtt": [{"Fn::If": ["IsOne", "Other", "X"]}, {"Ref": "One"}]}),
+                Ok(json!({"Fn::GetAtt": ["Other", {"Ref": "One"}]})),
+            ),
+            (json!({"Ref": {"Ref": {"Fn::Select": [0, ["One"]]}}}), Ok(json!({"Ref": "one"}))),
+            (
+                json!({"Fn::Sub": ["${X}", {"X": {"Ref": sub}}]}),
+                Ok(json!({"Fn::Sub": ["${X}", {"X": {"Ref": "Topicone"}}]})),
+            ),
+            (
+                json!({"Fn::If": ["Not", {"Ref": {"Fn::FindInMap": ["M", "alpha", "Nope"]}}, 1]}),
+                Err((Code::UnresolvedReference, format!("{at}.Fn::If.1.Ref.Fn::FindInMap"))),
+            ),
+            (json!({"Ref": {"Ref": "Other"}}), Err((Code::InvalidIntrinsic, format!("{at}.Ref")))),
+            (json!({"Ref": {"Ref": "Names"}}), Err((Code::InvalidIntrinsic, format!("{at}.Ref")))),
+            (json!({"Ref": {"Ref": "AWS::NoValue"}}), Err((Code::InvalidIntrinsic, format!("{at}.Ref")))),
+            (json!({"Ref": {"a": 1}}), Err((Code::InvalidIntrinsic, format!("{at}.Ref")))),
+            (
+                json!({"Fn::GetAtt": [{"Ref": "Nope"}, "Arn"]}),
+                Err((Code::UnresolvedReference, format!("{at}.Fn::GetAtt.Ref"))),
+            ),
+        ];
+        for (expression, expected) in table {
+            assert_eq!(of(expression.clone()), expected, "{expression}");
+        }
+        // Computed names create dependencies like literal ones. They may also occur in loops and in names of
+        // exports.
+        let template = expanded(json!({
+            "Resources": {
+                "Fn::ForEach::T": ["N", ["A", "B"], {"Topic${N}": topic(&json!({}))}],
+                "Fn::ForEach::S": ["N", ["A", "B"], {"Sub${N}": topic(&json!({"T": {"Ref": {"Fn::Sub": "Topic${N}"}}}))}],
+            },
+            "Outputs": {"O": {"Value": "v", "Export": {"Name": {"Ref": {"Fn::Sub": "On${e}"}}}}},
+        }));
+        assert_eq!(template.unwrap_err().code(), Code::UnresolvedReference);
+        let template = expanded(json!({
+            "Resources": {
+                "Fn::ForEach::T": ["N", ["A", "B"], {"Topic${N}": topic(&json!({}))}],
+                "Fn::ForEach::S": ["N", ["A", "B"], {"Sub${N}": topic(&json!({"T": {"Ref": {"Fn::Sub": "Topic${N}"}}}))}],
+            },
+            "Outputs": {"O": {"Value": "v", "Export": {"Name": {"Ref": {"Fn::Sub": "One"}}}}},
+        }))
+        .unwrap();
+        let graph = dependencies(&template, &IndexMap::new()).unwrap();
+        assert_eq!(
+            (&graph["SubA"], &graph["SubB"]),
+            (&vec!["TopicA".parse().unwrap()], &vec!["TopicB".parse().unwrap()])
+        );
+        assert_eq!(template.outputs["O"].export_name, Some(json!({"Ref": "One"})));
+        // Without the transform a computed name is refused, but a property may be called `Ref`.
+        let document = |properties: Value| {
+            let document = json!({"Resources": {"R": topic(&properties), "S": topic(&json!({}))}});
+            Template::parse(document.to_string().as_bytes(), "Web").unwrap()
+        };
+        let named = document(json!({"X": {"Ref": {"Fn::Sub": "S"}}}));
+        let error = named.expand(&BoundParameters::default(), &pseudo()).unwrap_err();
+        assert_eq!(error.code(), Code::InvalidIntrinsic);
+        assert_eq!(error.where_().unwrap().path.join("."), "Resources.R.Properties.X.Ref");
+        let property = document(json!({"Ref": {"Some": "map"}}));
+        let property = property.expand(&BoundParameters::default(), &pseudo()).unwrap();
+        assert!(property.unexpanded.is_none());
+        assert_eq!(property.resources["R"].properties, json!({"Ref": {"Some": "map"}}));
+    }
+}
