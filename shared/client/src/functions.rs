@@ -8,9 +8,10 @@ use cdkd_http::{Failure, ServiceResponse};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::Client;
 use crate::error::{Error, Result};
 use crate::runs::of_cause;
-use crate::{Client, time_limits};
+use crate::session::time_limits;
 
 type Sent = std::result::Result<ServiceResponse, Failure>;
 

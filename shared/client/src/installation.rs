@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::{DESCRIPTION, Package, defaults, unusable};
-use crate::time_limits::of_upload;
+use crate::session::time_limits::of_upload;
 
 /// The name of the CloudFormation stack that contains cdkd.
 const STACK: &str = "cdkd";

@@ -16,7 +16,6 @@
 
 mod cancel;
 mod compatibility;
-mod connection;
 mod error;
 mod expired;
 mod function_logs;
@@ -24,17 +23,14 @@ mod functions;
 mod history;
 mod installation;
 mod line;
-mod mfa;
 mod package;
-mod profile;
-mod profile_files;
 mod release;
 mod resources;
 mod runs;
 mod search;
 mod secrets;
+mod session;
 mod stacks;
-mod time_limits;
 mod upload;
 
 use aws_config::SdkConfig;
@@ -53,10 +49,12 @@ pub use functions::Consumer;
 pub use history::{EntryStatus, FormerDeploy, HistoryItem, LiveDeploys};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
-pub use profile::{config, config_of_profile, profile_warnings, quoted_profile_settings, sign_in_may_prompt};
 pub use release::{InCloudFormation, Twin, refuse_release};
 pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};
+pub use session::profile::{
+    config, config_of_profile, profile_warnings, quoted_profile_settings, sign_in_may_prompt,
+};
 pub use stacks::{DeployedStack, Endings, StackState};
 pub use upload::{Assembly, OnProgress};
 
@@ -91,7 +89,7 @@ impl Client {
                 .hint("set `AWS_REGION` to the region of cdkd")
         })?;
         let region: Region =
-            region.parse().map_err(|error| profile::with_origin_of_region(error, &region))?;
+            region.parse().map_err(|error| session::profile::with_origin_of_region(error, &region))?;
 
         for (is_on, setting) in
             [(config.use_fips(), "use_fips_endpoint"), (config.use_dual_stack(), "use_dualstack_endpoint")]

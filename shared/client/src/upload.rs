@@ -27,7 +27,7 @@ use serde_json::Value;
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::unusable;
-use crate::time_limits::of_upload;
+use crate::session::time_limits::of_upload;
 
 /// How well archives are compressed, from 1 to 9.
 const LEVEL: u32 = 6;

@@ -7,7 +7,7 @@ use cdkd_client::{Client, Error, Result, config_of_profile, profile_warnings, qu
 use cdkd_core::Code;
 
 use crate::config::Config;
-use crate::terminal::Terminal;
+use crate::screen::terminal::Terminal;
 
 /// Connects with the profile of the command, or else with the credentials of the environment.
 pub async fn connect(config: &Config, terminal: &Terminal) -> Result<Client> {

@@ -3,67 +3,16 @@
 //! It does what everybody may do with the tools of AWS. `--print` shows the commands.
 
 mod account;
-mod accounts;
-mod adopt;
 mod app;
-mod app_argument;
-mod app_folder;
-mod approve;
-mod assembly_lock;
-mod cancel;
-mod compiler_errors;
 mod config;
 mod deploy;
 mod deployed;
-mod destroy;
-mod doctor;
-mod estimate;
-mod extra_stacks;
-mod file_changes;
-mod find_package;
-mod follow;
-mod help;
-#[cfg(test)]
-mod hinted_commands;
-mod history;
-mod import;
-mod installation;
-mod interrupt;
-mod leave;
-mod local;
-mod merge;
-mod moves;
-mod no_echo;
-mod outputs;
-mod outputs_file;
-mod patterns;
-mod plan;
-mod print;
+mod inspect;
+mod maintain;
+mod migrate;
 mod private;
-mod readers;
-mod region_runs;
-mod relay;
-mod release;
-mod request;
-mod resources;
-mod restore;
-mod rollback;
-mod runs;
-mod saved_plans;
-mod select;
-mod settings;
-mod show;
-mod sign_in_flags;
-mod stacks;
-mod stage;
-mod status;
-mod storage;
-mod synthesis;
-mod terminal;
-mod upkeep;
-mod verify;
-mod watch;
-mod watched_files;
+mod screen;
+mod set_up;
 
 use std::env;
 use std::io::{self, Write as _};
@@ -75,10 +24,10 @@ use cdkd_core::input::options::LONGEST_WAIT;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::app_argument::Names;
+use crate::app::argument::Names;
+use crate::app::synthesis::recorder;
 use crate::config::Config;
-use crate::synthesis::recorder;
-use crate::terminal::Terminal;
+use crate::screen::terminal::Terminal;
 
 /// Deploys AWS CDK apps with the cdkd in your AWS account
 #[derive(Parser)]
@@ -98,71 +47,71 @@ enum Command {
     Watch(deploy::Deploy),
     /// Shows what a deploy would change; also called `diff`
     #[command(visible_alias = "diff")]
-    Plan(plan::Plan),
+    Plan(deploy::plan::Plan),
     /// Cancels a deploy, and rolls back the stacks that have not finished
-    Cancel(cancel::Cancel),
+    Cancel(deploy::cancel::Cancel),
     /// Rolls stacks back to an earlier deploy, without needing its source code
-    Rollback(rollback::Rollback),
+    Rollback(deploy::rollback::Rollback),
     /// Lists the deploys of stacks
-    History(history::History),
+    History(inspect::history::History),
     /// Destroys stacks
-    Destroy(destroy::Destroy),
+    Destroy(deploy::destroy::Destroy),
     /// Lists the stacks of an app; also called `ls`
     #[command(visible_alias = "ls")]
-    List(select::List),
+    List(deploy::list::List),
     /// Synthesizes an app with `cdk synth`
     #[command(alias = "synthesize")]
-    Synth(select::OfApp),
+    Synth(deploy::list::OfApp),
     /// Publishes the assets of an app, and deploys nothing
-    PublishAssets(request::StackSelection),
+    PublishAssets(deploy::request::StackSelection),
     /// Imports existing resources into a stack
-    Import(import::Import),
+    Import(migrate::import::Import),
     /// Takes over stacks from CloudFormation or the cdkd command line tool, without changing their resources
-    Adopt(adopt::Adopt),
+    Adopt(migrate::adopt::Adopt),
     /// Returns stacks to CloudFormation, or stops managing resources
-    Release(release::Release),
+    Release(migrate::release::Release),
     /// Runs a function, a task or any command on this machine
-    Local(local::Local),
+    Local(deploy::local::Local),
     /// Lists the deployed stacks
-    Status(status::Status),
+    Status(inspect::status::Status),
     /// Shows the outputs of a stack
-    Outputs(outputs::Outputs),
+    Outputs(inspect::outputs::Outputs),
     /// Lists the resources of a stack, or finds the stack of a resource
-    Resources(resources::Resources),
+    Resources(inspect::resources::Resources),
     /// Lists the stacks that import from a stack, or read its outputs
-    Uses(stacks::OfStack),
+    Uses(inspect::stacks::OfStack),
     /// Shows a graph of the references between all stacks
-    Graph(stacks::Graph),
+    Graph(inspect::stacks::Graph),
     /// Lists recent deploys, destroys and other runs, and who started them
-    Runs(runs::Runs),
+    Runs(inspect::runs::Runs),
     /// Shows what a run did, and why it failed
-    Logs(runs::OfRun),
+    Logs(inspect::runs::OfRun),
     /// Saves an HTML page that shows how long each step of a run took
-    Timeline(runs::Timeline),
+    Timeline(inspect::runs::Timeline),
     /// Explains an error
-    Explain(stacks::Explain),
+    Explain(inspect::stacks::Explain),
     /// Removes a stale lock left by a tool that crashed
-    Unlock(stacks::OfStack),
+    Unlock(inspect::stacks::OfStack),
     /// Detects changes made outside of cdkd, or reverts them
-    Drift(upkeep::Drift),
+    Drift(maintain::upkeep::Drift),
     /// Finds plaintext secrets in the stored state, and removes them
-    Scrub(upkeep::Scrub),
+    Scrub(maintain::upkeep::Scrub),
     /// Deletes assets that are no longer used
-    Gc(upkeep::CollectGarbage),
+    Gc(maintain::upkeep::CollectGarbage),
     /// Installs cdkd in the account, or upgrades it
     #[command(alias = "upgrade")]
-    Install(installation::Install),
+    Install(set_up::installation::Install),
     /// Creates storage for the assets of a region
-    Bootstrap(storage::Bootstrap),
+    Bootstrap(set_up::storage::Bootstrap),
     /// Shows where the state is stored, or restores the state of a stack
     #[command(subcommand)]
-    State(storage::State),
+    State(set_up::storage::State),
     /// Removes cdkd from the account
-    Uninstall(installation::Uninstall),
+    Uninstall(set_up::installation::Uninstall),
     /// Checks the installation for problems
     Doctor,
     /// Tests the installation by deploying and destroying sample apps, and writes a report
-    Verify(verify::Verify),
+    Verify(set_up::verify::Verify),
     /// Prints a shell completion script
     Completions { shell: Shell },
 }
@@ -173,28 +122,33 @@ impl Command {
         match self {
             Self::Deploy(deploy::Deploy { planning, .. })
             | Self::Watch(deploy::Deploy { planning, .. })
-            | Self::Plan(plan::Plan { planning, .. })
-            | Self::Import(import::Import { planning, .. }) => Names::OfApp(&planning.selection.of.names),
-            Self::PublishAssets(request::StackSelection { of, .. })
-            | Self::List(select::List { of, .. })
+            | Self::Plan(deploy::plan::Plan { planning, .. })
+            | Self::Import(migrate::import::Import { planning, .. }) => {
+                Names::OfApp(&planning.selection.of.names)
+            }
+            Self::PublishAssets(deploy::request::StackSelection { of, .. })
+            | Self::List(deploy::list::List { of, .. })
             | Self::Synth(of) => Names::OfApp(&of.names),
-            Self::Destroy(destroy::Destroy { stacks, all: true, .. })
-            | Self::Adopt(adopt::Adopt { stacks, .. }) => Names::OfApp(stacks),
-            Self::Destroy(destroy::Destroy { stacks, .. })
-            | Self::Drift(upkeep::Drift { stacks, .. })
-            | Self::Release(release::Release { stacks, .. }) => Names::Deployed(stacks),
-            Self::Rollback(rollback::Rollback { stacks, .. })
-            | Self::History(history::History { stacks, .. })
-            | Self::Status(status::Status { stacks })
-            | Self::Scrub(upkeep::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
-            Self::Outputs(outputs::Outputs { stack, .. })
-            | Self::Resources(resources::Resources { name: stack, .. })
-            | Self::Uses(stacks::OfStack { stack })
-            | Self::Unlock(stacks::OfStack { stack })
-            | Self::Cancel(cancel::Cancel { target: Some(stack) })
-            | Self::Logs(runs::OfRun { target: Some(stack) })
-            | Self::Timeline(runs::Timeline { of: runs::OfRun { target: Some(stack) }, .. })
-            | Self::State(storage::State::Restore(restore::Restore { stack, .. })) => {
+            Self::Destroy(deploy::destroy::Destroy { stacks, all: true, .. })
+            | Self::Adopt(migrate::adopt::Adopt { stacks, .. }) => Names::OfApp(stacks),
+            Self::Destroy(deploy::destroy::Destroy { stacks, .. })
+            | Self::Drift(maintain::upkeep::Drift { stacks, .. })
+            | Self::Release(migrate::release::Release { stacks, .. }) => Names::Deployed(stacks),
+            Self::Rollback(deploy::rollback::Rollback { stacks, .. })
+            | Self::History(inspect::history::History { stacks, .. })
+            | Self::Status(inspect::status::Status { stacks })
+            | Self::Scrub(maintain::upkeep::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
+            Self::Outputs(inspect::outputs::Outputs { stack, .. })
+            | Self::Resources(inspect::resources::Resources { name: stack, .. })
+            | Self::Uses(inspect::stacks::OfStack { stack })
+            | Self::Unlock(inspect::stacks::OfStack { stack })
+            | Self::Cancel(deploy::cancel::Cancel { target: Some(stack) })
+            | Self::Logs(inspect::runs::OfRun { target: Some(stack) })
+            | Self::Timeline(inspect::runs::Timeline {
+                of: inspect::runs::OfRun { target: Some(stack) },
+                ..
+            })
+            | Self::State(set_up::storage::State::Restore(maintain::restore::Restore { stack, .. })) => {
                 Names::OnlyStacks(std::slice::from_ref(stack))
             }
             _ => Names::OnlyStacks(&[]),
@@ -245,27 +199,29 @@ async fn run(command: Command, config: &Config, terminal: &Terminal) -> Result<E
             Box::pin(deploy::publish_assets(&selection, config, terminal)).await
         }
         Command::Import(arguments) => Box::pin(arguments.run(config, terminal)).await,
-        Command::State(storage::State::Info) => storage::info(config, terminal).await,
-        Command::State(storage::State::Restore(arguments)) => Box::pin(arguments.run(config, terminal)).await,
+        Command::State(set_up::storage::State::Info) => set_up::storage::info(config, terminal).await,
+        Command::State(set_up::storage::State::Restore(arguments)) => {
+            Box::pin(arguments.run(config, terminal)).await
+        }
         Command::Adopt(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Release(arguments) => Box::pin(arguments.run(config, terminal)).await,
-        Command::Status(_) => Box::pin(status::run(config, terminal)).await,
+        Command::Status(_) => Box::pin(inspect::status::run(config, terminal)).await,
         Command::Outputs(arguments) => arguments.run(config, terminal).await,
-        Command::Uses(_) => stacks::uses(config, terminal).await,
+        Command::Uses(_) => inspect::stacks::uses(config, terminal).await,
         Command::Graph(arguments) => arguments.run(config, terminal).await,
         Command::Runs(arguments) => arguments.run(config, terminal).await,
         Command::Logs(arguments) => Box::pin(arguments.logs(config, terminal)).await,
         Command::Timeline(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Resources(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Explain(arguments) => arguments.run(terminal),
-        Command::Unlock(_) => stacks::unlock(config, terminal).await,
+        Command::Unlock(_) => inspect::stacks::unlock(config, terminal).await,
         Command::Drift(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Scrub(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Gc(arguments) => arguments.run(config, terminal).await,
         Command::Install(arguments) => Box::pin(arguments.run(config, terminal)).await,
         Command::Bootstrap(arguments) => arguments.run(config, terminal).await,
         Command::Uninstall(arguments) => Box::pin(arguments.run(config, terminal)).await,
-        Command::Doctor => Box::pin(doctor::run(config, terminal)).await,
+        Command::Doctor => Box::pin(set_up::doctor::run(config, terminal)).await,
         Command::Completions { shell } => {
             // The generator would panic if it wrote to a pipe that is closed.
             let mut script = Vec::new();
@@ -305,7 +261,7 @@ mod tests {
     use crate::config::{definition, parse};
 
     fn command() -> clap::Command {
-        help::arrange(definition())
+        screen::help::arrange(definition())
     }
 
     #[test]

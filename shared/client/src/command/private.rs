@@ -9,7 +9,7 @@ use std::path::Path;
 use cdkd_client::Result;
 use tempfile::TempDir;
 
-use crate::settings::unusable;
+use crate::app::settings::unusable;
 
 /// Creates a temporary folder. It stays if a signal ends the command, so nobody else may enter it.
 pub fn temporary_folder(prefix: &str) -> Result<TempDir> {

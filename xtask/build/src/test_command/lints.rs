@@ -49,8 +49,8 @@ fn checks_of_javascript() -> Result<[Check; 2], String> {
     };
     let lints = tool("lints of JavaScript", "oxlint", &["--deny-warnings", "--ignore-pattern=**/cdk.out*"]);
     let scripts = [
-        "shared/client/src/command/local/cfn_response.js",
-        "shared/client/src/command/synthesis/standby/preload.cjs",
+        "shared/client/src/command/deploy/local/cfn_response.js",
+        "shared/client/src/command/app/synthesis/standby/preload.cjs",
     ];
     let mut types = tool("types of JavaScript", "tsc", &scripts);
     types.command.args([

@@ -5,8 +5,8 @@ use cdkd_core::Code;
 use cdkd_core::input::options::Approval;
 use serde_json::Value;
 
-use crate::approve::LEVELS;
-use crate::settings::{Settings, TAGS, variable};
+use crate::app::settings::{Settings, TAGS, variable};
+use crate::deploy::approve::LEVELS;
 
 /// What becomes of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -120,7 +120,8 @@ mod tests {
     fn each_command_and_option_of_the_installed_cdk_is_known() {
         let packages = workspace::npm_packages_of("tests/e2e/cdk").unwrap();
         let registry =
-            crate::settings::read_json(&packages.join("aws-cdk/lib/cli/cli-type-registry.json")).unwrap();
+            crate::app::settings::read_json(&packages.join("aws-cdk/lib/cli/cli-type-registry.json"))
+                .unwrap();
         let root = crate::config::definition();
 
         for (name, of_cdk) in registry["commands"].as_object().unwrap() {

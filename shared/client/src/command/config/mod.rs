@@ -22,11 +22,13 @@ use self::cdk_flags::has;
 use self::command_line::CommandLine;
 pub use self::origin::Origin;
 use self::origin::Setting;
+use crate::app::argument;
+use crate::app::argument::AppArgument;
+use crate::app::folder::is_app;
+use crate::app::settings::{Settings, variable};
 use crate::app::{App, AppOptions};
-use crate::app_argument::{self, AppArgument};
-use crate::app_folder::is_app;
-use crate::settings::{Settings, variable};
-use crate::{Arguments, Command, help};
+use crate::screen::help;
+use crate::{Arguments, Command};
 
 /// The commands that take an app, or look stacks up in one. They have [`AppOptions`] and `--region`.
 const WITH_APP: &str = "deploy watch plan import publish-assets list synth local destroy rollback cancel history outputs resources \
@@ -176,7 +178,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
 
     // The arguments say to which app the command belongs, and so which `cdk.json` counts.
     let mut so_far = read_with_settings(&line)?;
-    let argument = app_argument::split(&so_far.command.names(), &so_far.config)?;
+    let argument = argument::split(&so_far.command.names(), &so_far.config)?;
     so_far.config.set_app(&argument);
     let app = so_far.config.app().ok();
     let settings = match &app {

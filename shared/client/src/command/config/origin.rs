@@ -10,7 +10,7 @@ use super::cdk_flags::{self, Use, has};
 use super::cdk_options::{self, CdkOption};
 use super::command_line::CommandLine;
 use super::variables::FlagVariable;
-use crate::settings::Settings;
+use crate::app::settings::Settings;
 
 /// The flags of CDK that a saved plan has decided already.
 const OF_PLAN: &str = "--app --context --output --region --all --exclusively --strict --parameters --previous-parameters --tags \

@@ -10,9 +10,11 @@ use cdkd_core::{Code, NextCommand};
 
 use super::{Deployed, Meaning, is_plain, needs_no_app, refuse_namesakes};
 use crate::app::App;
-use crate::patterns::{self, Wildcards};
-use crate::region_runs::{self, Dependencies, NamedStacks};
-use crate::select::top_level;
+use crate::app::patterns;
+use crate::app::patterns::Wildcards;
+use crate::deploy::list::top_level;
+use crate::deploy::region_runs;
+use crate::deploy::region_runs::{Dependencies, NamedStacks};
 
 /// Which stacks count as existing.
 #[derive(Clone, Copy)]

@@ -21,10 +21,12 @@ use futures::{StreamExt as _, stream};
 pub use self::existing::{Existing, Stacks};
 pub use self::to_read::StackFilter;
 use crate::app::App;
+use crate::app::patterns;
+use crate::app::patterns::{Indices, Wildcards, is_in_account, is_pattern};
 use crate::config::Config;
-use crate::patterns::{self, Indices, Wildcards, is_in_account, is_pattern};
-use crate::region_runs::{self, Dependencies, NamedStacks};
-use crate::terminal::Terminal;
+use crate::deploy::region_runs;
+use crate::deploy::region_runs::{Dependencies, NamedStacks};
+use crate::screen::terminal::Terminal;
 
 #[derive(Clone, Copy)]
 pub struct Deployed<'a> {

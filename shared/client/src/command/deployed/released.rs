@@ -7,7 +7,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
 use super::{Deployed, Existing, Stacks, is_plain};
-use crate::region_runs::{Dependencies, NamedStacks};
+use crate::deploy::region_runs::{Dependencies, NamedStacks};
 
 impl Deployed<'_> {
     /// Returns the stacks to release, in all regions.

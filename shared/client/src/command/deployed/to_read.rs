@@ -6,8 +6,8 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
 use super::Deployed;
-use crate::patterns::{glob, is_exclusion, is_pattern};
-use crate::region_runs::NamedStacks;
+use crate::app::patterns::{glob, is_exclusion, is_pattern};
+use crate::deploy::region_runs::NamedStacks;
 
 /// Names and patterns of stacks in AWS. Without any, it has all stacks.
 pub struct StackFilter(NamedStacks);

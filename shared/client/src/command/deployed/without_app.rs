@@ -8,7 +8,7 @@ use cdkd_core::name::{RecordKey, StackName};
 use futures::{StreamExt as _, stream};
 
 use super::{Deployed, Stacks, is_plain};
-use crate::region_runs::NamedStacks;
+use crate::deploy::region_runs::NamedStacks;
 
 const STACKS_AT_A_TIME: usize = 8;
 

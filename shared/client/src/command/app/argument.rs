@@ -1,0 +1,129 @@
+//! Decides whether the first argument of a command is an app, an assembly or a stack.
+
+use std::path::{Path, PathBuf};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::stacks::select::find_stacks;
+use cdkd_core::assets::mode::CDK_JSON;
+use cdkd_core::name::StackName;
+use serde_json::json;
+
+use crate::app::folder::is_app;
+use crate::app::settings::read_json;
+use crate::app::{App, AppOptions};
+use crate::config::Config;
+use crate::screen::terminal::Terminal;
+
+/// The positional arguments of a command.
+pub enum Names<'n> {
+    /// The command needs an app, which the first one may be.
+    OfApp(&'n [String]),
+    /// The command needs none, so names that can all be those of stacks are taken as such.
+    Deployed(&'n [String]),
+    OnlyStacks(&'n [String]),
+}
+
+pub struct AppArgument {
+    pub path: Option<PathBuf>,
+    pub stacks: Vec<String>,
+}
+
+impl AppArgument {
+    pub fn is_assembly(&self) -> bool {
+        self.path.as_ref().is_some_and(|path| !is_app(path))
+    }
+}
+
+pub fn split(names: &Names<'_>, config: &Config) -> Result<AppArgument> {
+    let (words, may_have_app) = match *names {
+        Names::OfApp(words) => (words, true),
+        Names::Deployed(words) => {
+            let has_options = config.app_options != AppOptions::default();
+            (words, words.len() > 1 && has_options || !words.iter().all(|word| is_stack_name(word)))
+        }
+        Names::OnlyStacks(words) => (words, false),
+    };
+
+    Ok(match words.split_first() {
+        Some((first, stacks)) if may_have_app && names_app(first, config)? => {
+            AppArgument { path: Some(first.into()), stacks: stacks.to_vec() }
+        }
+        _ => AppArgument { path: None, stacks: words.to_vec() },
+    })
+}
+
+fn is_stack_name(word: &str) -> bool {
+    word.parse::<StackName>().is_ok()
+}
+
+fn names_app(word: &str, config: &Config) -> Result<bool> {
+    let path = Path::new(word);
+    refuse_template(path)?;
+
+    let has_other_app = is_app(Path::new(".")) || config.app_options.app.is_some();
+    if !has_other_app || word.contains(['.', '/']) {
+        return Ok(is_app(path) || is_assembly(path));
+    }
+    if is_app(path) {
+        return Ok(!is_stack_of_this_app(word, config)?);
+    }
+
+    // Web apps and browser extensions have a file of this name too.
+    Ok(read_json(&path.join("manifest.json")).is_ok_and(|manifest| manifest["artifacts"].is_object()))
+}
+
+fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
+    let stacks = App::find(None, &[], &config.app_options).and_then(|mut app| {
+        app.list(None, config, &Terminal::new(config))?;
+        app.all_stacks()
+    });
+    let stacks = stacks.map_err(|error| {
+        error.hint(format!("`{name}` may be a stack of this app; write `./{name}` for the folder"))
+    })?;
+    Ok(!find_stacks(&stacks, name).is_empty())
+}
+
+pub fn is_assembly(path: &Path) -> bool {
+    path.join("manifest.json").is_file()
+        || path.is_file() && path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("zip"))
+}
+
+/// Says how to deploy a template that belongs to no app.
+fn refuse_template(path: &Path) -> Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let is_template = ["json", "yaml", "yml", "template"].iter().any(|known| extension == *known);
+    if !is_template || !path.is_file() || [CDK_JSON, "manifest.json"].contains(&name.as_ref()) {
+        return Ok(());
+    }
+    let stack = json!({
+        "type": "aws:cloudformation:stack",
+        "environment": "aws://unknown-account/unknown-region",
+        "properties": { "templateFile": name },
+    });
+    let manifest = json!({ "version": "36.0.0", "artifacts": { "MyStack": stack } });
+    let message = format!("`{}` is a template, and not an app or a cloud assembly", path.display());
+    Err(Error::of(Code::AppNotFound, message).hint(format!(
+        "put it into a folder together with this `manifest.json`, replace `MyStack` with the name of the stack, \
+         and pass that folder: {manifest}"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_argument_may_be_an_app() {
+        let assembly = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/apps/webapp/cdk.out");
+        let config = crate::config::parse(["cdkdctl", "deploy"].map(Into::into)).unwrap().config;
+        let words = [assembly.to_owned(), "WebApp".to_owned()];
+
+        let named = split(&Names::OfApp(&words), &config).unwrap();
+        assert_eq!(named.path.unwrap(), Path::new(assembly));
+        assert_eq!(named.stacks, ["WebApp"]);
+        assert_eq!(split(&Names::OnlyStacks(&words), &config).unwrap().stacks, words);
+        assert_eq!(config.app().unwrap_err().code, "AppNotFound");
+    }
+}

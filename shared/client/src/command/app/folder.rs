@@ -1,0 +1,96 @@
+//! Finds the app to which a cloud assembly belongs, because an assembly does not contain the settings of its app.
+//!
+//! The answer follows from where the assembly is, and not from how its path is spelled.
+
+use std::fs::canonicalize;
+use std::path::{Path, PathBuf, absolute};
+
+use cdkd_core::assets::mode::CDK_JSON;
+
+use crate::app::settings::Settings;
+
+/// Where CDK synthesizes an app unless it is told otherwise.
+pub const DEFAULT_OUTPUT: &str = "cdk.out";
+
+pub fn is_app(folder: &Path) -> bool {
+    folder.join(CDK_JSON).is_file()
+}
+
+/// Returns the folder of the app that has an assembly in it, or whose `cdk.json` names the assembly.
+pub fn of_assembly(assembly: &Path) -> Option<PathBuf> {
+    let real = canonicalize(assembly).ok()?;
+    let parent = real.parent()?;
+    if is_app(parent) {
+        return Some(parent.to_owned());
+    }
+    // A zip of the output usually lies beside it, such as `build/app.zip` beside `build/cdk.out`.
+    let is_beside = |app: &Path, output: &Path| {
+        real.is_file()
+            && parent.starts_with(app)
+            && output.parent().and_then(|folder| canonicalize(folder).ok()).as_deref() == Some(parent)
+    };
+    let is_owner = |app: &PathBuf| {
+        let is_it =
+            |output: &PathBuf| canonicalize(output).is_ok_and(|path| path == real) || is_beside(app, output);
+        is_app(app) && outputs_of(app).iter().any(is_it)
+    };
+    // The output of an app may lie outside of its folder, or be a link to another disk.
+    let spelled = absolute(assembly).ok()?;
+    let candidates = parent.ancestors().chain(spelled.ancestors().skip(1)).chain([Path::new(".")]);
+    candidates.filter_map(|folder| canonicalize(folder).ok()).find(is_owner)
+}
+
+/// Returns the places that the settings of an app give for its assembly. An app whose settings cannot be read has none.
+fn outputs_of(app: &Path) -> Vec<PathBuf> {
+    let Ok(settings) = Settings::of(app) else { return Vec::new() };
+    let output = settings.text("output").ok().flatten().unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
+    let mut outputs = vec![app.join(output)];
+    // The setting `app` is a command, unless the app is synthesized already.
+    outputs.extend(settings.app().ok().flatten().map(|named| app.join(named)).filter(|path| path.exists()));
+    outputs
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn an_assembly_belongs_to_the_app_that_has_or_names_it() {
+        let temporary = tempfile::tempdir().unwrap();
+        let root = canonicalize(temporary.path()).unwrap();
+        for (file, content) in [
+            ("plain/cdk.json", "{}"),
+            ("plain/cdk.out/manifest.json", ""),
+            ("plain/app.zip", ""),
+            ("plain/downloads/other/manifest.json", ""),
+            ("built/cdk.json", r#"{"output": "build/cdk.out"}"#),
+            ("built/build/cdk.out/manifest.json", ""),
+            ("built/build/app.zip", ""),
+            ("linked/cdk.json", "{}"),
+            ("scratch/out/manifest.json", ""),
+        ] {
+            crate::app::settings::write(&root.join(file), content).unwrap();
+        }
+        fs::create_dir(root.join("links")).unwrap();
+        symlink(root.join("built/build/cdk.out"), root.join("links/latest")).unwrap();
+        symlink(root.join("scratch/out"), root.join("linked/cdk.out")).unwrap();
+        let table = [
+            ("plain/cdk.out", Some("plain")),
+            ("plain/./cdk.out/", Some("plain")),
+            ("plain/cdk.out/.", Some("plain")),
+            ("built/../plain/cdk.out", Some("plain")),
+            ("plain/app.zip", Some("plain")),
+            ("built/build/cdk.out", Some("built")),
+            ("built/build/app.zip", Some("built")),
+            ("links/latest", Some("built")),
+            ("linked/cdk.out", Some("linked")),
+            ("plain/downloads/other", None),
+        ];
+        for (assembly, app) in table {
+            assert_eq!(of_assembly(&root.join(assembly)), app.map(|app| root.join(app)), "{assembly}");
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! Finds the app that a command is about, reads its settings, and synthesizes it.
+//!
+//! What is done with the assembly belongs to each command. Start with `App` in this file.
+
+pub(super) mod argument;
+pub(super) mod assembly_lock;
+mod compiler_errors;
+pub(super) mod folder;
+pub(super) mod patterns;
+pub(super) mod relay;
+pub(super) mod settings;
+mod stage;
+pub(super) mod synthesis;
+
+use std::env;
+use std::fs::canonicalize;
+use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::archive::path::resolve;
+use cdkd_core::assembly::manifests::manifest::{ArtifactKind, Manifest};
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::source::{Source as _, ZipBytes};
+use cdkd_core::assembly::stacks::accounts::{Accounts, split};
+use cdkd_core::assembly::stacks::bundling::Documents;
+use cdkd_core::assembly::{AssemblyReader, Request, Selection};
+use cdkd_core::assets::mode::{CDK_JSON, opted_out};
+use cdkd_core::json::to_utf8;
+use clap::Args;
+use tempfile::TempDir;
+
+use self::argument::is_assembly;
+use self::folder::{DEFAULT_OUTPUT, is_app};
+use self::relay::Relayed;
+use self::settings::{Settings, unusable};
+use self::stage::Stage;
+use self::synthesis::Runner;
+use self::synthesis::cli;
+use self::synthesis::cli::CliCommand;
+use crate::config::Config;
+use crate::private;
+use crate::screen::terminal::Terminal;
+
+/// The flags with which the CDK command line tool finds and runs an app.
+#[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
+pub struct AppOptions {
+    /// The command that runs the app, or its cloud assembly; defaults to `app` in `cdk.json`
+    #[arg(long, short, global = true, value_name = "COMMAND | FOLDER")]
+    pub app: Option<String>,
+    /// A context value for the app
+    #[arg(long, short, global = true, value_name = "KEY=VALUE")]
+    pub context: Vec<String>,
+    /// The folder into which the app is synthesized; defaults to `cdk.out`
+    #[arg(long, short, global = true, value_name = "FOLDER")]
+    output: Option<PathBuf>,
+}
+
+/// An application and the stacks of it that are meant.
+#[derive(Clone, Debug)]
+pub struct App {
+    /// The cloud assembly: a folder, or a zip.
+    pub assembly: PathBuf,
+    /// The folder of the app, if it has to be synthesized first.
+    pub source: Option<PathBuf>,
+    pub settings: Settings,
+    pub stacks: Vec<String>,
+    /// Whether these are all stacks of a [stage](crate::app::stage), because the arguments name its assembly and no stack.
+    pub is_whole_stage: bool,
+    /// The folder of the assembly as the app is told it, unless that is temporary. It counts from the folder of the app.
+    pub output: Option<PathBuf>,
+    options: AppOptions,
+    /// Whether the settings are those of this app. An assembly of an unknown app, and another command, only borrow them.
+    has_own_settings: bool,
+    /// The folder that has the assembly if the app was only [listed](Self::list).
+    temporary: Option<Arc<TempDir>>,
+}
+
+impl App {
+    /// Finds the app or the assembly at a path, or else that in the current folder.
+    pub fn find(path: Option<&Path>, stacks: &[String], options: &AppOptions) -> Result<Self> {
+        let is_named_assembly = path.is_some_and(|path| !is_app(path));
+        let path = path.unwrap_or(Path::new(".")).to_owned();
+        let stacks = stacks.to_vec();
+        let options = options.clone();
+
+        let assembly = match &options.app {
+            Some(_) if is_named_assembly => return Err(conflict("`--app`", &path)),
+            Some(app) if is_assembly(app.as_ref()) => PathBuf::from(app),
+            None if !is_app(&path) && is_assembly(&path) => path,
+            None if !is_app(&path) => {
+                let message = "the current folder has neither a `cdk.json` nor a cloud assembly";
+                return Err(Error::of(Code::AppNotFound, message)
+                    .hint("change to the folder of the app, or name that folder as the first argument"));
+            }
+            _ => return Self::of_source(path, stacks, options),
+        };
+
+        let stage = Stage::at(&assembly);
+        let is_whole_stage = stage.is_some() && stacks.is_empty();
+        let (assembly, stacks) = match stage {
+            Some(stage) => (stage.assembly.clone(), stage.select(&stacks)?),
+            None => (assembly, stacks),
+        };
+        let folder = folder::of_assembly(&assembly);
+        let settings = Settings::of(folder.as_deref().unwrap_or(Path::new(".")))?;
+        let has_own_settings = folder.is_some();
+        Ok(Self {
+            assembly,
+            source: None,
+            settings,
+            stacks,
+            is_whole_stage,
+            output: None,
+            options,
+            has_own_settings,
+            temporary: None,
+        })
+    }
+
+    /// Returns the name of the app in its `cdk.json`.
+    pub fn name(&self) -> Result<Option<String>> {
+        if self.has_own_settings { self.settings.app_name() } else { Ok(None) }
+    }
+
+    /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
+    pub fn commit(&self) -> Option<String> {
+        let git = |arguments: &[&str]| {
+            let folder = Path::new(".").join(&self.settings.folder);
+            let done = std::process::Command::new("git").args(arguments).current_dir(folder).output().ok()?;
+            done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
+        };
+        git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
+    }
+
+    fn of_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
+        let settings = Settings::of(&source)?;
+        // The tool synthesizes nothing if the setting names an assembly.
+        let synthesized =
+            if options.app.is_none() { settings.app()?.map(|app| source.join(app)) } else { None };
+        if let Some(assembly) = synthesized.filter(|path| is_assembly(path)) {
+            return Ok(Self {
+                assembly,
+                source: None,
+                settings,
+                stacks,
+                is_whole_stage: false,
+                output: None,
+                options,
+                has_own_settings: true,
+                temporary: None,
+            });
+        }
+
+        let (assembly, output) = match options.output.clone() {
+            Some(given) if canonicalize(&source).ok() == canonicalize(".").ok() => (given.clone(), given),
+            Some(given) => (given.clone(), absolute(&given).map_err(|error| unusable(&given, &error))?),
+            None => {
+                let output = settings.text("output")?.unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
+                (source.join(&output), output.into())
+            }
+        };
+        let has_own_settings = options.app.is_none();
+        Ok(Self {
+            assembly,
+            source: Some(source),
+            settings,
+            stacks,
+            is_whole_stage: false,
+            output: Some(output),
+            options,
+            has_own_settings,
+            temporary: None,
+        })
+    }
+
+    /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.
+    pub fn uses_cdk_bootstrap_assets(&self) -> Result<bool> {
+        Ok(opted_out(None, std::fs::read(self.settings.folder.join(CDK_JSON)).ok().as_deref())?)
+    }
+
+    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing.
+    pub fn list(&mut self, client: Option<&Client>, config: &Config, terminal: &Terminal) -> Result<()> {
+        let Some(source) = &self.source else { return Ok(()) };
+        terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));
+
+        let run = |app: &Self| {
+            Runner { app, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
+        };
+        let in_own_folder = self.clone();
+        let before = self.synthesized_at();
+
+        // Such an assembly cannot be deployed, so it must not take the place of one that can.
+        let folder = private::temporary_folder("cdkd-list-")?;
+        self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
+        // An app with an absolute folder may change its own, and then a relative one would lead elsewhere.
+        self.output = self.output.take().filter(|output| output.is_absolute()).map(|_| self.assembly.clone());
+        let listed = run(self);
+
+        // An app with a fixed `outdir` takes no other folder.
+        if listed.is_err() && in_own_folder.synthesized_at() != before {
+            *self = in_own_folder;
+            assembly_lock::remove_stale(&self.assembly);
+            return run(self);
+        }
+        listed
+    }
+
+    /// Returns the `outdir` of the app. An app may write it into a file, or append it to another path, so it is spelled as by CDK, and
+    /// a temporary one is relative too.
+    pub fn outdir(&self) -> PathBuf {
+        let relative = || {
+            let temporary = relative_path(self.source.as_ref()?, self.temporary.as_ref()?.path())?;
+            Some(temporary.join(DEFAULT_OUTPUT))
+        };
+        self.output.clone().or_else(relative).unwrap_or_else(|| self.assembly.clone())
+    }
+
+    /// Returns when the manifest of the assembly was written.
+    pub fn synthesized_at(&self) -> Option<SystemTime> {
+        self.assembly.join("manifest.json").metadata().and_then(|file| file.modified()).ok()
+    }
+
+    /// Returns the command with which CDK runs the app.
+    pub fn command(&self) -> Option<String> {
+        self.options.app.clone().or_else(|| self.settings.app().ok()?)
+    }
+
+    /// Runs `cdk synth` for the stacks, which prints their templates.
+    pub fn print_templates(&self, config: &Config) -> Result<()> {
+        assembly_lock::remove_stale(&self.assembly);
+
+        let mut arguments = vec!["synth"];
+        arguments.extend(self.stacks.iter().map(String::as_str));
+        arguments.extend(config.quiet.then_some("--quiet"));
+        arguments.extend(config.json.then_some("--json"));
+        relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors)
+    }
+
+    /// Returns the content of the assembly if it is a zip. One that the service would not open is refused.
+    pub fn zip(&self) -> Result<Option<Vec<u8>>> {
+        if !self.assembly.is_file() {
+            return Ok(None);
+        }
+        let zip = std::fs::read(&self.assembly).map_err(|error| unusable(&self.assembly, &error))?;
+        ZipBytes::new(&zip)?;
+        Ok(Some(zip))
+    }
+
+    /// Reads which stacks the synthesized app has.
+    pub fn all_stacks(&self) -> Result<Assembly> {
+        self.stacks_in(self.zip()?.as_deref().map(ZipBytes::new).transpose()?.as_ref())
+    }
+
+    /// Returns the runs for a request that concerns other accounts. `zip` is what [`Self::zip`] has returned.
+    pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Option<Accounts> {
+        // The run says what is wrong with an assembly.
+        self.inspect(zip, |assembly, documents| split(assembly, request, documents)).ok()?
+    }
+
+    /// Reads the stacks that a request selects, with their templates.
+    pub fn select(&self, request: Request) -> Result<Selection> {
+        let zip = self.zip()?;
+        let zip = zip.as_deref().map(ZipBytes::new).transpose()?;
+        Ok(AssemblyReader::read(request, |path| self.document(zip.as_ref(), path).ok().flatten())?)
+    }
+
+    /// Calls a function with the stacks of the synthesized app, and with access to its documents.
+    pub fn inspect<T>(
+        &self,
+        zip: Option<&[u8]>,
+        inspect: impl FnOnce(&Assembly, Documents<'_>) -> T,
+    ) -> Result<T> {
+        let zip = zip.map(ZipBytes::new).transpose()?;
+        Ok(inspect(&self.stacks_in(zip.as_ref())?, &|path| self.document(zip.as_ref(), path).ok().flatten()))
+    }
+
+    /// Reads a document of an assembly that is a folder.
+    pub fn file(&self, path: &str) -> Option<Vec<u8>> {
+        std::fs::read(self.assembly.join(path)).ok()
+    }
+
+    fn document(&self, zip: Option<&ZipBytes<'_>>, path: &str) -> Result<Option<Vec<u8>>> {
+        Ok(match zip {
+            Some(zip) => zip.document(path)?,
+            None => self.file(path),
+        })
+    }
+
+    fn stacks_in(&self, zip: Option<&ZipBytes<'_>>) -> Result<Assembly> {
+        read_stacks(|path| self.document(zip, path))
+    }
+}
+
+/// Reads the manifests of an assembly and of its stages. `document` returns the file at a path, if there is one.
+pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result<Assembly> {
+    let mut manifests = Vec::new();
+    let mut folders = vec![String::new()];
+    while let Some(folder) = folders.pop() {
+        let path = resolve(&folder, "manifest.json")?;
+        let bytes = document(&path)?
+            .ok_or_else(|| Error::of(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
+        let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
+        let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
+            ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
+            _ => None,
+        });
+        folders.extend(inner.filter(|inner| manifests.iter().all(|(known, _)| known != inner)));
+        manifests.push((folder, manifest));
+    }
+    Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
+}
+
+/// Returns the way from one folder to another. On Windows, there is none between drives.
+fn relative_path(from: &Path, to: &Path) -> Option<PathBuf> {
+    let from = canonicalize(from).ok()?;
+    let to = canonicalize(to).ok()?;
+
+    let mut way = PathBuf::new();
+    for ancestor in from.ancestors() {
+        if let Ok(rest) = to.strip_prefix(ancestor) {
+            return Some(way.join(rest));
+        }
+        way.push("..");
+    }
+    None
+}
+
+fn conflict(argument: &str, assembly: &Path) -> Error {
+    let message = format!(
+        "{argument} cannot be used with `{}`, which is an already synthesized cloud assembly",
+        assembly.display()
+    );
+    Error::of(Code::InvalidInput, message).hint("name the folder of the app instead")
+}
+
+pub fn on_path(name: &str) -> Option<PathBuf> {
+    let folders = env::var_os("PATH")?;
+    env::split_paths(&folders).map(|folder| folder.join(name)).find(|program| program.is_file())
+}

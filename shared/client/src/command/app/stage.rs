@@ -1,0 +1,82 @@
+//! Turns the nested assembly of a stage, such as `cdk.out/assembly-Dev`, into a selection of the whole assembly.
+//!
+//! Only that has the assets of the stage, belongs to an app, and tells which stacks the app still has.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cdkd_client::Result;
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::select::stack_not_found;
+
+use crate::app::patterns;
+use crate::app::patterns::Wildcards;
+use crate::app::read_stacks;
+
+pub struct Stage {
+    /// The outermost assembly.
+    pub assembly: PathBuf,
+    /// Its stacks that lie in the stage, at any depth.
+    stacks: Assembly,
+}
+
+impl Stage {
+    /// Returns the stage in a folder, if an assembly around it has stacks there.
+    pub fn at(folder: &Path) -> Option<Self> {
+        let folder = fs::canonicalize(folder).ok()?;
+        let around = folder.ancestors().skip(1).take_while(|parent| parent.join("manifest.json").is_file());
+        let assembly = around.last()?;
+        let mut stacks = read_stacks(|path| Ok(fs::read(assembly.join(path)).ok())).ok()?;
+        stacks.stacks.retain(|stack| assembly.join(&stack.folder).starts_with(&folder));
+        (!stacks.stacks.is_empty()).then(|| Self { assembly: assembly.to_owned(), stacks })
+    }
+
+    /// Returns the paths of the stage's stacks that match the patterns. Without patterns, these are all.
+    pub fn select(&self, words: &[String]) -> Result<Vec<String>> {
+        let selected = patterns::select(&self.stacks, words, Wildcards::AlsoNames)?;
+        if selected.is_empty() {
+            return Err(stack_not_found(&self.stacks, &words.join(" ")).into());
+        }
+        Ok(patterns::at(&self.stacks, &selected).map(|stack| stack.artifact.display_name.clone()).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn the_assembly_of_a_stage_selects_its_stacks_in_the_whole_assembly() {
+        let temporary = tempfile::tempdir().unwrap();
+        let root = fs::canonicalize(temporary.path()).unwrap();
+        let stack = |path: &str| {
+            let properties = json!({ "templateFile": "t.json", "stackName": path.replace('/', "-") });
+            json!({ "type": "aws:cloudformation:stack", "displayName": path, "properties": properties,
+                "environment": "aws://unknown-account/unknown-region" })
+        };
+        let stage =
+            |folder: &str| json!({ "type": "cdk:cloud-assembly", "properties": { "directoryName": folder } });
+        let write = |folder: &str, artifacts: Value| {
+            let manifest = json!({ "version": "36.0.0", "artifacts": artifacts });
+            crate::app::settings::write(&root.join(folder).join("manifest.json"), &manifest.to_string())
+                .unwrap();
+        };
+        write(
+            "",
+            json!({ "Top": stack("Top"), "Dev": stage("assembly-Dev"), "Dev2": stage("assembly-Dev2") }),
+        );
+        write("assembly-Dev", json!({ "DevApi": stack("Dev/Api"), "DevData": stack("Dev/Data") }));
+        write("assembly-Dev2", json!({ "Dev2Api": stack("Dev2/Api") }));
+        write("download", json!({ "Other": stack("Other") }));
+
+        let dev = Stage::at(&root.join("assembly-Dev")).unwrap();
+        assert_eq!(dev.assembly, root);
+        assert_eq!(dev.select(&[]).unwrap(), ["Dev/Api", "Dev/Data"]);
+        assert_eq!(dev.select(&["*Api".to_owned()]).unwrap(), ["Dev/Api"]);
+        assert_eq!(dev.select(&["Top".to_owned()]).unwrap_err().code, "StackNotFound");
+        assert!(Stage::at(&root).is_none());
+        assert!(Stage::at(&root.join("download")).is_none());
+    }
+}

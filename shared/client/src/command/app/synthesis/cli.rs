@@ -1,0 +1,120 @@
+//! Builds the commands of the CDK CLI.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+
+use crate::app::relay::Relayed;
+use crate::app::settings::unusable;
+use crate::app::{App, on_path};
+use crate::config::{Config, variables};
+
+/// Without this flag, `cdk synth` also fails for errors in the stages of a pipeline. `--no-validation` would prevent that as well,
+/// but it turns off checks of the chosen stacks, too.
+pub const IGNORE_ERRORS: &str = "--ignore-errors";
+
+/// What a command asks of the CLI. Both overwrite the assembly.
+#[derive(Clone, PartialEq, Eq)]
+pub enum CliCommand {
+    /// `cdk ls`, which bundles and validates nothing.
+    List(Relayed),
+    /// `cdk synth` with these further arguments.
+    Synth(Vec<String>),
+}
+
+impl CliCommand {
+    pub fn arguments(&self) -> Vec<&str> {
+        let mut arguments = match self {
+            // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.
+            Self::List(_) => vec!["ls", "--ci=false"],
+            Self::Synth(more) => {
+                ["synth", "--quiet"].into_iter().chain(more.iter().map(String::as_str)).collect()
+            }
+        };
+
+        // These variables are meant for the user's command, and not for this one. The app still has to see them.
+        for (flag, negation) in
+            [("--all", "--no-all"), ("--watch", "--no-watch"), ("--strict", "--no-strict")]
+        {
+            arguments.extend(variables::value_of(flag).map(|_| negation));
+        }
+        // These commands of the CLI fail unless the tags are a list, and only a repeated flag makes one.
+        if variables::value_of("--tags").is_some() {
+            arguments.extend(["--tags=", "--tags="]);
+        }
+        arguments
+    }
+
+    /// Whether the CLI fails for errors that annotations and validation plugins report.
+    pub fn validates(&self) -> bool {
+        matches!(self, Self::Synth(more) if !more.iter().any(|flag| flag == IGNORE_ERRORS))
+    }
+
+    /// The standard output of `cdkdctl` is for its own result.
+    pub const fn relayed(&self) -> Relayed {
+        match self {
+            Self::List(relayed) => *relayed,
+            Self::Synth(_) => Relayed::Both,
+        }
+    }
+
+    /// See [`command`].
+    pub fn build(&self, app: &App, app_command: Option<&str>, config: &Config) -> Result<Command> {
+        let mut cdk = command(app, &self.arguments(), app_command, config)?;
+        cdk.stdout(Stdio::null());
+        Ok(cdk)
+    }
+}
+
+/// Returns the CLI of the app in a folder or of its workspace, or else that on the path.
+pub fn program(folder: &Path) -> Result<PathBuf> {
+    let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
+    let own = folder
+        .canonicalize()
+        .ok()
+        .and_then(|folder| super::installed(&folder, &format!(".bin/{name}"))?.canonicalize().ok());
+
+    own.or_else(|| on_path(name)).ok_or_else(|| {
+        Error::of(Code::SynthesisFailed, "the CDK CLI is not installed")
+            .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
+    })
+}
+
+/// Returns a command of the CLI for an app. `app_command` takes the place of the command that runs the app.
+pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config: &Config) -> Result<Command> {
+    let folder = app.source.as_ref().unwrap_or(&app.settings.folder);
+    let mut cdk = Command::new(program(folder)?);
+    cdk.args(arguments);
+    set_environment(&mut cdk, folder, config);
+
+    // The CLI reads variables and settings by itself. An empty profile tells it to use none of them.
+    if config.is_on_command_line("profile") {
+        cdk.args(["--profile", config.profile.as_deref().unwrap_or_default()]);
+    }
+    cdk.args(config.only_region().into_iter().flat_map(|region| ["--region", region]));
+
+    if app.source.is_some() {
+        // The CLI has more ways to choose the folder. If it chose another one, an earlier assembly would be deployed.
+        cdk.arg("--output").arg(app.outdir());
+        cdk.args(
+            app_command.or(config.app_options.app.as_deref()).into_iter().flat_map(|app| ["--app", app]),
+        );
+    } else {
+        let assembly = std::path::absolute(&app.assembly).map_err(|error| unusable(&app.assembly, &error))?;
+        cdk.arg("--app").arg(assembly);
+    }
+
+    cdk.args(config.app_options.context.iter().flat_map(|value| ["--context", value]));
+    cdk.args(config.verbose.then_some("--verbose")).args(&config.for_cdk);
+    Ok(cdk)
+}
+
+/// Gives a command the folder and the variables with which the CLI starts.
+pub fn set_environment(command: &mut Command, folder: &Path, config: &Config) {
+    // Earlier versions of the CLI have no `--region`.
+    command.current_dir(folder).envs(config.only_region().map(|region| ("AWS_REGION", region)));
+    // The CLI takes each variable that begins with `CDK` for a flag, and would warn of this one, which `npx cdkdctl` sets.
+    command.env_remove("CDKD_PACKAGE");
+}

@@ -1,0 +1,93 @@
+//! Notices changes of what the CDK CLI, the package manager and Node.js read before the first module of an app.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use cdkd_core::digest::Digest;
+use serde_json::json;
+
+use super::app_command::AppCommand;
+use super::environment::is_recordable;
+use super::recorder::own_variables;
+use super::{cli, installed};
+use crate::app::App;
+use crate::app::settings::{read_json, variable};
+use crate::config::{Config, variables};
+
+/// These count in the folder of the first module and in all above it, where a workspace has its dependencies.
+const OF_PROJECT: [&str; 10] = [
+    ".npmrc",
+    "bun.lock",
+    "cdk.context.json",
+    "cdk.json",
+    "node_modules/.package-lock.json",
+    "package-lock.json",
+    "package.json",
+    "pnpm-lock.yaml",
+    "tsconfig.json",
+    "yarn.lock",
+];
+const OF_USER: [&str; 3] = [".aws/config", ".aws/credentials", ".cdk.json"];
+const NAMED_BY: [&str; 2] = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"];
+/// The ends of the names of other variables from which the CLI derives something, such as `AWS_DEFAULT_REGION`.
+const VARIABLES: [&str; 3] = ["_PROFILE", "_REGION", "NODE_OPTIONS"];
+
+/// Returns a digest of the files and the variables, and of the CLI itself.
+pub fn digest(app: &App) -> Option<Digest> {
+    let folder = app.source.as_ref()?.canonicalize().ok()?;
+    let command = app.command()?;
+    let entry =
+        AppCommand::parse(&command).and_then(|command| folder.join(command.entry).canonicalize().ok());
+
+    let mut files: BTreeSet<PathBuf> = NAMED_BY.iter().filter_map(env::var_os).map(PathBuf::from).collect();
+    for folder in folder.ancestors().chain(entry.iter().flat_map(|entry| entry.ancestors().skip(1))) {
+        files.extend(OF_PROJECT.map(|name| folder.join(name)));
+    }
+    if let Some(home) = env::home_dir() {
+        files.extend(OF_USER.map(|name| home.join(name)));
+    }
+    files.insert(cli::program(&folder).ok()?);
+
+    let mut contents = BTreeMap::new();
+    for file in files.iter().filter(|file| file.is_file()) {
+        contents.insert(file.to_string_lossy(), fs::read(file).ok().map(|bytes| Digest::of(&bytes)));
+    }
+
+    let mut variables = own_variables();
+    variables.retain(|name, _| {
+        name.starts_with(variables::PREFIX)
+            || is_recordable(name)
+            || VARIABLES.iter().any(|end| name.ends_with(end))
+    });
+
+    Some(Digest::of(json!([command, cli_version(&folder), contents, variables]).to_string().as_bytes()))
+}
+
+/// Reads the version of the CLI from its package. A version manager may hide that.
+pub fn cli_version(folder: &Path) -> Option<String> {
+    let program = cli::program(folder).ok()?.canonicalize().ok()?;
+    let around = program.parent()?.parent()?.to_owned();
+
+    // The `cdk` of pnpm is a script beside the package.
+    let packages = [around].into_iter().chain(installed(&program, "aws-cdk"));
+    let mut manifests = packages.filter_map(|package| read_json(&package.join("package.json")).ok());
+    manifests.find(|manifest| manifest["name"] == "aws-cdk")?["version"].as_str().map(str::to_owned)
+}
+
+/// Whether CDK or Node.js runs a build, a plugin or a module of the user before the app. Nobody can tell what that reads.
+pub fn runs_user_code_early(app: &App, config: &Config) -> bool {
+    let has_variable = |flag: &str| variables::value_of(flag).is_some_and(|value| !value.is_empty());
+    let is_set = |name: &str| {
+        app.settings.has(name) || has_variable(&format!("--{name}")) || config.origin(name).is_some()
+    };
+    let is_harmless = |option: &str| {
+        ["--enable-source-maps", "--max-", "--max_", "--no-"].iter().any(|known| option.starts_with(known))
+    };
+
+    let node_options = variable("NODE_OPTIONS").unwrap_or_default();
+    is_set("build")
+        || is_set("plugin")
+        || has_variable("-p")
+        || !node_options.split_whitespace().all(is_harmless)
+}

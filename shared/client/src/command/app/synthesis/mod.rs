@@ -1,0 +1,221 @@
+//! Synthesizes an app so that only the stacks of a command are bundled and validated.
+//!
+//! CDK has to be told what to bundle before it runs the app, but only the assembly says what the names stand for and which stacks
+//! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
+
+mod app_command;
+pub mod cli;
+mod environment;
+mod inputs;
+pub mod recorder;
+mod recording;
+mod runner;
+mod standby;
+mod type_check;
+pub mod unbundled;
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::bundling::{chosen, with_dependencies, wrongly_skipped};
+use cdkd_core::assembly::stacks::select::Exporters;
+use cdkd_core::assembly::{AssemblyReader, Request};
+
+use self::cli::{CliCommand, IGNORE_ERRORS};
+pub use self::runner::Runner;
+pub use self::standby::Standby;
+use crate::app::assembly_lock::AssemblyLock;
+use crate::app::patterns;
+use crate::app::patterns::Wildcards;
+use crate::app::relay::Relayed;
+use crate::screen::terminal::Terminal;
+
+/// After so many runs for some of its stacks, an app is bundled as a whole.
+const MOST_RUNS: usize = 4;
+
+/// The construct paths of stacks.
+type Paths = BTreeSet<String>;
+
+pub struct Synthesis<'a> {
+    pub runner: Runner<'a>,
+    /// Whether the stacks outside of stages are meant, instead of those that `app` names.
+    pub all: bool,
+    pub exclusively: bool,
+    pub standby: &'a Standby,
+    pub terminal: &'a Terminal,
+    /// The lock on the assembly, which the command has whenever CDK is not running for it.
+    pub lock: Cell<Option<AssemblyLock>>,
+}
+
+/// The stacks that CDK has bundled.
+pub enum Bundled {
+    /// CDK has validated them, too.
+    All,
+    Only(Paths),
+}
+
+impl Synthesis<'_> {
+    /// Runs the app if necessary. This needs no credentials.
+    pub fn begin(&self) -> Result<Bundled> {
+        let app = self.runner.app;
+        let Some(source) = &app.source else { return self.lock_assembly().map(|()| Bundled::All) };
+        self.terminal.note(&format!("synthesizing {}", source.display()));
+        if app.stacks.is_empty() && !self.all {
+            return self.synthesize(&[]).map(|()| Bundled::All);
+        }
+        // The last assembly is a good guess. Without one, a name is most likely a construct path.
+        let guess = self.declared().unwrap_or_else(|_| {
+            let has_patterns = app.stacks.iter().any(|name| patterns::is_pattern(name));
+            if has_patterns { BTreeSet::new() } else { app.stacks.iter().cloned().collect() }
+        });
+        if guess.is_empty() {
+            return self.list(Relayed::Errors).map(|()| Bundled::Only(guess));
+        }
+        let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
+        // The failure counts unless the guess had a stack that is not meant, or does not exist.
+        match self.list(Relayed::Nothing).and_then(|()| self.declared()) {
+            Ok(declared) if !guess.is_subset(&declared) => Ok(Bundled::Only(Paths::new())),
+            _ => Err(error),
+        }
+    }
+
+    /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset
+    /// manifests, unless the assembly is a zip or cannot be read, which the run reports.
+    pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
+        let file = |path: &str| self.runner.app.file(path);
+        // Only the run knows which exports exist, so it gets the assets of each stack that may have to join.
+        let widest = &Request { exporters: Exporters::All, ..request.clone() };
+
+        if let Bundled::Only(paths) = bundled {
+            self.bundle_the_rest(paths, widest)?;
+            if let Err(error) = AssemblyReader::read(request.clone(), file)
+                && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
+            {
+                let failed = Error::of(Code::SynthesisFailed, error.message());
+                return Err(failed.hint(error.hint_text().unwrap_or_default()));
+            }
+        }
+        let assembly = self.runner.app.assembly.is_dir().then(|| self.runner.app.all_stacks().ok()).flatten();
+        Ok(assembly.map(|assembly| {
+            let stacks = chosen(&assembly, widest, &file).into_iter().filter_map(|n| assembly.stacks.get(n));
+            stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()
+        }))
+    }
+
+    fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
+        let file = |path: &str| self.runner.app.file(path);
+        for _ in 0..MOST_RUNS {
+            let assembly = self.runner.app.all_stacks()?;
+            let chosen = chosen(&assembly, request, &file);
+            let skipped = wrongly_skipped(&assembly, &chosen, &file);
+            let needed = paths(&assembly, chosen.union(&skipped));
+            if needed.is_subset(&bundled) {
+                if skipped.is_empty() {
+                    return Ok(());
+                }
+                // Older versions of CDK do not bundle a nested stack for the name of its parent.
+                break;
+            }
+            bundled.extend(needed);
+            let names: Vec<&str> = bundled.iter().map(String::as_str).collect();
+            self.terminal.note(&format!("bundling {}", names.join(", ")));
+            self.bundle(&bundled)?;
+        }
+        self.synthesize(&[IGNORE_ERRORS.to_owned()])
+    }
+
+    fn bundle(&self, paths: &Paths) -> Result<()> {
+        let flags = ["--exclusively", IGNORE_ERRORS].map(str::to_owned);
+        let arguments: Vec<String> =
+            flags.into_iter().chain(paths.iter().map(|path| as_pattern(path))).collect();
+        self.synthesize(&arguments)
+    }
+
+    fn synthesize(&self, flags: &[String]) -> Result<()> {
+        let command = CliCommand::Synth(flags.to_vec());
+
+        self.lock.set(None);
+        self.standby.synthesize(&self.runner, &command).unwrap_or_else(|| self.runner.run(&command))?;
+        self.lock_assembly()
+    }
+
+    fn list(&self, relayed: Relayed) -> Result<()> {
+        self.lock.set(None);
+        self.runner.run(&CliCommand::List(relayed))?;
+        self.lock_assembly()
+    }
+
+    fn lock_assembly(&self) -> Result<()> {
+        self.lock.set(Some(AssemblyLock::for_reading(&self.runner.app.assembly)?));
+        Ok(())
+    }
+
+    /// Says how long the synthesis has taken, if there was one.
+    pub fn report(&self, time: Duration) {
+        if self.runner.app.source.is_some() {
+            self.terminal.note(&describe(time, &self.runner.app.command().unwrap_or_default()));
+        }
+    }
+
+    /// Returns the stacks that are meant according to the manifests which are in the folder of the assembly now.
+    fn declared(&self) -> Result<Paths> {
+        let assembly = self.runner.app.all_stacks()?;
+        let named = if self.all {
+            patterns::top_level(&assembly)
+        } else {
+            patterns::matches(&assembly, &self.runner.app.stacks, Wildcards::AlsoNames)?.stacks
+        };
+        let meant = if self.exclusively { named } else { with_dependencies(&assembly, named) };
+        Ok(paths(&assembly, &meant))
+    }
+}
+
+/// Finds a package or a program in the `node_modules` of a folder or of one above it.
+fn installed(folder: &Path, name: &str) -> Option<PathBuf> {
+    folder.ancestors().map(|folder| folder.join("node_modules").join(name)).find(|path| path.exists())
+}
+
+fn describe(time: Duration, command: &str) -> String {
+    /// Below this, a faster runner would save too little to be worth a hint.
+    const SLOW: Duration = Duration::from_secs(4);
+    let has = |words: &[&str]| command.split_whitespace().any(|word| words.contains(&word));
+    let took = format!("the synthesis took {:.1} s", time.as_secs_f64());
+    if time < SLOW || !has(&["ts-node"]) || has(&["--swc", "--transpile-only", "-T"]) {
+        return took;
+    }
+    format!(
+        "{took}. `ts-node` is slow to check types. Install `tsx` and TypeScript 7, and set `app` in `cdk.json` to \
+         `npx tsc --noEmit && npx tsx FILE`"
+    )
+}
+
+fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
+    stacks.into_iter().filter_map(|n| Some(assembly.stacks.get(*n)?.artifact.display_name.clone())).collect()
+}
+
+/// Returns the pattern of CDK that matches only this construct path.
+fn as_pattern(path: &str) -> String {
+    let escape = |character: char| {
+        r"\*?[]{}()!+@|#".contains(character).then_some('\\').into_iter().chain([character])
+    };
+    path.chars().flat_map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cure_is_named_only_if_ts_node_is_the_cause() {
+        let names_cure = |seconds, command| describe(Duration::from_secs(seconds), command).contains("tsx");
+        assert!(names_cure(9, "npx ts-node --prefer-ts-exts bin/app.ts"));
+        assert!(!names_cure(1, "npx ts-node bin/app.ts"));
+        assert!(!names_cure(9, "npx ts-node --swc bin/app.ts"));
+        assert_eq!(describe(Duration::from_secs(9), "python3 app.py"), "the synthesis took 9.0 s");
+    }
+}

@@ -1,0 +1,98 @@
+//! Learns with which variables the CDK CLI starts an app.
+//!
+//! The command of the app gets a second `cdkdctl` in front, which sends its environment to the first one. That goes through a socket
+//! in a private folder, so that no credential is written to a disk. Windows has no such sockets, and nothing is recorded there.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+
+use tempfile::TempDir;
+
+use crate::private;
+use crate::screen::print::quoted;
+
+/// The first argument of the second `cdkdctl`.
+const REPORT: &str = "--report-environment-to";
+
+pub type Variables = BTreeMap<String, String>;
+
+pub fn own_variables() -> Variables {
+    env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
+        .collect()
+}
+
+/// Sends the environment if the arguments ask for that, and returns whether they do.
+pub fn serve(arguments: impl Iterator<Item = OsString>) -> bool {
+    let arguments: Vec<OsString> = arguments.collect();
+    let [_, first, socket] = &arguments[..] else { return false };
+    if first == REPORT {
+        // Nobody listens any more when the app runs again after a lookup.
+        let _unheard = send(socket.as_ref(), &own_variables());
+    }
+    first == REPORT
+}
+
+pub struct Recorder {
+    /// The command that the CLI has to run in the place of that of the app.
+    pub app_command: String,
+    socket: PathBuf,
+    receiving: JoinHandle<Option<Variables>>,
+    _folder: TempDir,
+}
+
+impl Recorder {
+    pub fn start(app_command: &str) -> Option<Self> {
+        let folder = socket_folder()?;
+        let socket = folder.path().join("s");
+        let program = quoted(env::current_exe().ok()?.to_str()?);
+        // In parentheses, the CLI does not take the first word for a file whose interpreter it has to guess.
+        let app_command = format!("({program} {REPORT} {}); {app_command}", quoted(socket.to_str()?));
+
+        Some(Self { app_command, receiving: receive(&socket).ok()?, socket, _folder: folder })
+    }
+
+    /// Returns the variables of the first run of the app, once the CLI has ended.
+    pub fn finish(self) -> Option<Variables> {
+        // This ends the wait if the CLI has not started the app.
+        if send(&self.socket, &Variables::new()).is_err() && !self.receiving.is_finished() {
+            return None;
+        }
+        self.receiving.join().ok()?
+    }
+}
+
+fn socket_folder() -> Option<TempDir> {
+    // The path of a socket may have only about 100 bytes.
+    let usual = env::temp_dir();
+    let parent = if usual.as_os_str().len() < 80 { &usual } else { Path::new("/tmp") };
+    private::temporary_folder_in(parent, "cdkd-").ok()
+}
+
+#[cfg(unix)]
+fn send(socket: &Path, variables: &Variables) -> io::Result<()> {
+    let mut stream = std::os::unix::net::UnixStream::connect(socket)?;
+    io::Write::write_all(&mut stream, &serde_json::to_vec(variables)?)
+}
+
+#[cfg(unix)]
+fn receive(socket: &Path) -> io::Result<JoinHandle<Option<Variables>>> {
+    let listener = std::os::unix::net::UnixListener::bind(socket)?;
+    Ok(std::thread::spawn(move || {
+        serde_json::from_reader(io::BufReader::new(listener.accept().ok()?.0)).ok()
+    }))
+}
+
+#[cfg(not(unix))]
+fn send(_: &Path, _: &Variables) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(not(unix))]
+fn receive(_: &Path) -> io::Result<JoinHandle<Option<Variables>>> {
+    Err(io::ErrorKind::Unsupported.into())
+}

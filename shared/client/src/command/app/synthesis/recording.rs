@@ -1,0 +1,149 @@
+//! Keeps the environment of a real `cdk synth` in the user's cache, for as long as all that it came from is the same.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{env, fs};
+
+use cdkd_client::Client;
+use cdkd_core::assembly::manifests::findings::Findings;
+use cdkd_core::digest::Digest;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use super::cli::CliCommand;
+use super::environment::Environment;
+use super::inputs;
+use super::recorder::{Variables, own_variables};
+use crate::app::App;
+use crate::app::settings::{read_json, variable};
+use crate::config::Config;
+
+/// A recording of this age is deleted when another one is saved.
+const KEPT: Duration = Duration::from_hours(30 * 24);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Recording {
+    inputs: Digest,
+    account: String,
+    region: String,
+    pub environment: Environment,
+    /// The version of the manifest that the CLI has accepted.
+    pub manifest_version: Value,
+}
+
+impl Recording {
+    pub fn is_for(&self, client: &Client, config: &Config) -> bool {
+        self.account == client.account
+            && self.region == config.region.as_deref().unwrap_or(client.region.as_str())
+    }
+}
+
+/// The place of the recording for an app and the arguments of a command.
+pub struct CacheEntry {
+    file: PathBuf,
+    /// The inputs at the time when this was looked up.
+    inputs: Digest,
+}
+
+impl CacheEntry {
+    /// Returns `None` if the CLI has to run each time.
+    pub fn find(app: &App, command: &CliCommand, config: &Config) -> Option<Self> {
+        let folder = app.source.as_ref()?.canonicalize().ok()?;
+        // With a role, the account of this command says nothing about the one that the CLI would find.
+        let needs_cli =
+            config.verbose || config.role_arn.is_some() || inputs::runs_user_code_early(app, config);
+        if needs_cli || needs_interpreter(&app.command()?, &folder) {
+            return None;
+        }
+        inputs::cli_version(&folder)?;
+
+        let arguments = json!([
+            folder.to_str()?,
+            app.output.as_ref().map(|output| output.to_string_lossy()),
+            command.arguments(),
+            config.for_cdk,
+            config.app_options.context,
+            config.profile,
+            config.region,
+        ]);
+        let caches = variable("XDG_CACHE_HOME")
+            .map(PathBuf::from)
+            .or_else(|| Some(env::home_dir()?.join(".cache")))?;
+        let file =
+            caches.join(format!("cdkd/synthesis/{}.json", Digest::of(arguments.to_string().as_bytes())));
+        Some(Self { file, inputs: inputs::digest(app)? })
+    }
+
+    pub fn read(&self) -> Option<Recording> {
+        let recording: Recording = serde_json::from_slice(&fs::read(&self.file).ok()?).ok()?;
+        (recording.inputs == self.inputs).then_some(recording)
+    }
+
+    pub fn remove(&self) {
+        let _may_be_missing = fs::remove_file(&self.file);
+    }
+
+    /// Saves the variables with which the CLI has just run the app, if the next command can use them.
+    pub fn save(&self, of_app: Variables, app: &App, command: &CliCommand, config: &Config) -> Option<()> {
+        // A lookup changes `cdk.context.json`, for example.
+        let is_same_cli = inputs::cli_version(app.source.as_ref()?).as_ref() == of_app.get("CDK_CLI_VERSION");
+        if !is_same_cli || inputs::digest(app)? != self.inputs {
+            return None;
+        }
+
+        let mut of_cli = own_variables();
+        of_cli.extend(config.only_region().map(|region| ("AWS_REGION".to_owned(), region.to_owned())));
+        let assembly = app.outdir();
+        let recording = Recording {
+            inputs: self.inputs.clone(),
+            account: of_app.get("CDK_DEFAULT_ACCOUNT")?.clone(),
+            region: of_app.get("CDK_DEFAULT_REGION")?.clone(),
+            environment: Environment::record(
+                &of_cli,
+                of_app,
+                assembly.to_str()?,
+                &config.app_options.context,
+            )?,
+            manifest_version: version_if_complete(app, command)?,
+        };
+
+        let folder = self.file.parent()?;
+        fs::create_dir_all(folder).ok()?;
+        remove_old_files(folder);
+        // Only its owner can read such a file.
+        let mut file = NamedTempFile::new_in(folder).ok()?;
+        file.write_all(&serde_json::to_vec(&recording).ok()?).ok()?;
+        file.persist(&self.file).ok().map(drop)
+    }
+}
+
+/// Returns the version of the manifest of an assembly in which the CLI would find nothing to look up or to refuse.
+pub fn version_if_complete(app: &App, command: &CliCommand) -> Option<Value> {
+    let manifest = read_json(&app.assembly.join("manifest.json")).ok()?;
+    let assembly = app.all_stacks().ok()?;
+    let stacks = Vec::from_iter(&assembly.stacks);
+
+    let has_lookups = manifest["missing"].as_array().is_some_and(|missing| !missing.is_empty());
+    let has_errors = command.validates() && Findings::of(&stacks, &|path| app.file(path)).has_errors;
+    (!stacks.is_empty() && !has_lookups && !has_errors).then(|| manifest["version"].clone())
+}
+
+/// Whether the CLI may change the command before it gives it to a shell, as it does with `bin/app.js`.
+fn needs_interpreter(command: &str, folder: &Path) -> bool {
+    let first = command.split_whitespace().next().unwrap_or_default();
+    folder.join(command).exists()
+        || first.contains(['"', '\'', '\\'])
+        || Path::new(first).extension() == Some("js".as_ref())
+}
+
+fn remove_old_files(folder: &Path) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let written = entry.metadata().and_then(|file| file.modified());
+        if written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > KEPT)) {
+            let _may_be_gone = fs::remove_file(entry.path());
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Runs an app: directly if there is a recording of the environment that the CDK CLI gives it, and otherwise through the CLI.
+//!
+//! `docs/contributing/decisions/startup.md#the-environment-of-the-cdk-cli-is-recorded` has the reasons.
+
+use std::process::{Command, Stdio};
+use std::{fs, thread};
+
+use cdkd_client::{Client, Result};
+
+use super::app_command::AppCommand;
+use super::cli::{self, CliCommand};
+use super::recorder::Recorder;
+use super::recording::{CacheEntry, Recording, version_if_complete};
+use super::type_check::TypeCheck;
+use crate::app::App;
+use crate::app::assembly_lock::AssemblyLock;
+use crate::app::relay;
+use crate::config::Config;
+
+#[derive(Clone, Copy)]
+pub struct Runner<'a> {
+    pub app: &'a App,
+    pub config: &'a Config,
+    /// Waits for the sign-in, which may be under way. Without one, the CLI has to find the account.
+    pub client: &'a dyn Fn() -> Option<Client>,
+}
+
+impl Runner<'_> {
+    pub fn run(&self, command: &CliCommand) -> Result<()> {
+        let Self { app, config, .. } = *self;
+        let entry = CacheEntry::find(app, command, config);
+
+        if let Some(entry) = &entry
+            && let Some(recording) = entry.read().filter(|recording| self.has_account_of(recording))
+        {
+            match self.in_place_of_cli(&recording, command, || self.run_directly(&recording, command)) {
+                Some(outcome) => return outcome,
+                None => entry.remove(),
+            }
+        }
+
+        let recorder = entry.as_ref().and_then(|_| Recorder::start(&app.command()?));
+        let cdk =
+            command.build(app, recorder.as_ref().map(|recorder| recorder.app_command.as_str()), config)?;
+        let outcome = relay::run(cdk, command.relayed());
+
+        if let Some((entry, variables)) = entry.zip(recorder.and_then(Recorder::finish))
+            && outcome.is_ok()
+        {
+            entry.save(variables, app, command, config);
+        }
+        outcome
+    }
+
+    pub(super) fn has_account_of(&self, recording: &Recording) -> bool {
+        (self.client)().is_some_and(|client| recording.is_for(&client, self.config))
+    }
+
+    /// Locks the assembly while `run_app` writes it. Returns `None` if the CLI has to run after all, to look something up or to judge
+    /// the result.
+    pub(super) fn in_place_of_cli(
+        &self,
+        recording: &Recording,
+        command: &CliCommand,
+        run_app: impl FnOnce() -> Option<Result<()>>,
+    ) -> Option<Result<()>> {
+        let app = self.app;
+        let _lock = AssemblyLock::for_writing(&app.assembly)?;
+        let before = app.synthesized_at();
+
+        let outcome = run_app()?;
+        let is_new = app.synthesized_at() != before;
+        if outcome.is_err() {
+            // The app has run beside a type check that has failed, and nobody may deploy its assembly later.
+            if is_new {
+                let _may_be_missing = fs::remove_file(app.assembly.join("manifest.json"));
+            }
+            return Some(outcome);
+        }
+        (is_new && version_if_complete(app, command)? == recording.manifest_version).then_some(outcome)
+    }
+
+    /// Returns a command line as the CLI would start it.
+    pub(super) fn shell(&self, line: &str, recording: &Recording) -> Option<Command> {
+        let assembly = self.app.outdir();
+
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", line]).stdin(Stdio::null()).stdout(Stdio::null());
+        cli::set_environment(&mut shell, self.app.source.as_ref()?, self.config);
+        shell.envs(recording.environment.restore(assembly.to_str()?, &self.config.app_options.context));
+        Some(shell)
+    }
+
+    fn run_directly(&self, recording: &Recording, command: &CliCommand) -> Option<Result<()>> {
+        let run = |line: &str| {
+            Some(relay::run_other(self.shell(line, recording)?, command.relayed(), "the app failed"))
+        };
+
+        let line = self.app.command()?;
+        let folder = self.app.source.as_ref()?.canonicalize().ok()?;
+        let Some(parsed) = AppCommand::parse(&line) else { return run(&line) };
+        let Some(check) = parsed.tsc.clone().and_then(|flags| TypeCheck::find(&folder, flags)) else {
+            return run(&line);
+        };
+
+        if check.runs_first {
+            return check.run().map_or_else(|error| Some(Err(error)), |()| run(&parsed.without_tsc()));
+        }
+        thread::scope(|scope| {
+            let checking = scope.spawn(|| check.run());
+            let outcome = run(&parsed.without_tsc());
+            Some(checking.join().ok()?.and(outcome?))
+        })
+    }
+}

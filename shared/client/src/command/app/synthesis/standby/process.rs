@@ -1,0 +1,110 @@
+//! One synthesis that has been started early. `preload.cjs` describes the files through which its app is controlled.
+
+use std::io::{self, PipeReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+use std::{fs, thread};
+
+use cdkd_client::Result;
+use serde::Serialize;
+use tempfile::TempDir;
+
+use crate::app::relay;
+use crate::app::relay::Messages;
+use crate::app::synthesis::app_command::AppCommand;
+use crate::private;
+use crate::screen::print::quoted;
+
+const POLL: Duration = Duration::from_millis(5);
+
+/// What `preload.cjs` has to know.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Preload<'p> {
+    pub parent: u32,
+    pub entry: &'p Path,
+    /// The files that the app loads while it waits.
+    pub modules: &'p [PathBuf],
+    pub has_cli: bool,
+}
+
+pub struct PausedSynthesis {
+    /// The CLI, or the shell of the app.
+    process: Child,
+    messages: Option<PipeReader>,
+    /// The app ends by itself when this folder is removed.
+    folder: TempDir,
+}
+
+impl PausedSynthesis {
+    /// `launcher` returns what runs the command line of an app.
+    pub fn start(
+        app: &AppCommand,
+        preload: &Preload<'_>,
+        launcher: impl FnOnce(&str) -> Option<Command>,
+    ) -> Option<Self> {
+        let folder = private::temporary_folder("cdkd-standby-").ok()?;
+        let script = folder.path().join("preload.cjs");
+        fs::write(&script, include_str!("preload.cjs")).ok()?;
+        fs::write(folder.path().join("settings.json"), serde_json::to_vec(preload).ok()?).ok()?;
+        let (messages, writer) = io::pipe().ok()?;
+        let mut command = launcher(&app.with_preload(&quoted(script.to_str()?)))?;
+        let process = command.stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
+        Some(Self { process, messages: Some(messages), folder })
+    }
+
+    /// Lets the app go on.
+    pub fn resume(&self) -> io::Result<()> {
+        fs::write(self.file("go"), "")
+    }
+
+    /// Drops all messages of CDK and of the app.
+    pub fn silence(&mut self) {
+        if let Some(mut messages) = self.messages.take() {
+            thread::spawn(move || io::copy(&mut messages, &mut io::sink()));
+        }
+    }
+
+    /// Waits for the end. Returns `None` if the synthesis has to start anew.
+    pub fn wait(&mut self) -> Option<Result<()>> {
+        // Without this file, CDK has failed before the save, perhaps for a reason that the save has removed.
+        while !self.file("started").exists() {
+            if self.is_outdated() || self.process.try_wait().ok()?.is_some() {
+                return None;
+            }
+            thread::sleep(POLL);
+        }
+        let messages = self.messages.take().map(Messages::relay);
+        while !self.is_outdated() {
+            if let Some(status) = self.process.try_wait().ok()? {
+                if let Some(messages) = messages {
+                    messages.finish();
+                }
+                return Some(relay::check(status));
+            }
+            thread::sleep(POLL);
+        }
+        None
+    }
+
+    /// Returns the files of CDK that the app has used, once it has ended.
+    pub fn used_modules(&self) -> Option<Vec<PathBuf>> {
+        serde_json::from_slice(&fs::read(self.file("modules.json")).ok()?).ok()
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.file("outdated").exists()
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+}
+
+impl Drop for PausedSynthesis {
+    fn drop(&mut self) {
+        // If CDK saw its app end, it would remove the lock of the output folder, which the next synthesis may have by then.
+        let _ended = self.process.kill().and_then(|()| self.process.wait());
+    }
+}

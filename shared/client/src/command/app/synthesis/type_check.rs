@@ -1,0 +1,48 @@
+//! Runs the `tsc` of an app's command.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use cdkd_client::Result;
+use serde_json::Value;
+
+use super::installed;
+use crate::app::relay;
+use crate::app::relay::Relayed;
+
+pub struct TypeCheck {
+    program: PathBuf,
+    arguments: Vec<String>,
+    folder: PathBuf,
+    /// Whether the app has to wait for its end.
+    pub runs_first: bool,
+}
+
+impl TypeCheck {
+    /// Returns `None` if the app has no `tsc` of its own.
+    pub fn find(folder: &Path, arguments: Vec<String>) -> Option<Self> {
+        let program = installed(folder, ".bin/tsc")?;
+        let check = Self { program, arguments, folder: folder.to_owned(), runs_first: true };
+        Some(Self { runs_first: check.writes_files(), ..check })
+    }
+
+    /// Whether it may compile files that the app or its assets need.
+    fn writes_files(&self) -> bool {
+        let Ok(shown) = self.command().arg("--showConfig").output() else { return true };
+        let configuration: Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();
+        let is_on = |option: &str| configuration["compilerOptions"][option] == true;
+
+        // The last two options write a cache, which may lie in the folder of an asset.
+        !is_on("noEmit") || is_on("incremental") || is_on("composite")
+    }
+
+    pub fn run(&self) -> Result<()> {
+        relay::run_other(self.command(), Relayed::Both, "`tsc` failed")
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(&self.arguments).current_dir(&self.folder).stdin(Stdio::null());
+        command
+    }
+}

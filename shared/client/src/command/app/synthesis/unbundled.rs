@@ -1,0 +1,43 @@
+//! Explains why an assembly that was synthesized for some stacks cannot deploy others.
+
+use std::fs::canonicalize;
+use std::path::Path;
+
+use cdkd_client::{Error, Result};
+use cdkd_core::assembly::Request;
+use cdkd_core::assembly::stacks::bundling::{PartialBundling, partial_bundling};
+use cdkd_core::references::abridged;
+use cdkd_core::{Code, NextCommand};
+
+use crate::app::App;
+use crate::app::folder;
+use crate::app::folder::DEFAULT_OUTPUT;
+
+/// How many stacks the message names.
+const NAMED: usize = 5;
+
+/// Refuses stacks whose assets CDK has not bundled into the folder of an assembly. The run reports all else that is wrong with it.
+pub fn refuse(app: &App, request: &Request) -> Result<()> {
+    let found = app.inspect(None, |assembly, documents| partial_bundling(assembly, request, documents));
+    let Ok(Some(PartialBundling { bundled, skipped })) = found else { return Ok(()) };
+
+    let message = format!(
+        "only {} {} bundled when `{}` was synthesized, so it lacks the assets of {}",
+        abridged(&bundled, NAMED, ", "),
+        if bundled.len() == 1 { "was" } else { "were" },
+        app.assembly.display(),
+        abridged(&skipped, NAMED, ", ")
+    );
+    let hint = format!("bundle all stacks with {}, and run this command again", synth_command(&app.assembly));
+    Err(Error::of(Code::UnsafeAssemblyPath, message).hint(hint))
+}
+
+/// Returns the command that writes this assembly again.
+fn synth_command(assembly: &Path) -> NextCommand {
+    let app = folder::of_assembly(assembly);
+    let is_usual_output = app.is_some() && assembly.ends_with(DEFAULT_OUTPUT);
+
+    let elsewhere = app.filter(|folder| canonicalize(".").is_ok_and(|here| here != *folder));
+    let command = NextCommand::synth(elsewhere.as_deref().and_then(Path::to_str));
+    if is_usual_output { command } else { command.with_output(&assembly.to_string_lossy()) }
+}

@@ -1,0 +1,273 @@
+//! Plans and deploys in several accounts, with one run in the installation of each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::assembly::input::ALL_STACKS;
+use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun};
+use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
+use cdkd_core::name::Account;
+use cdkd_core::render::result::view;
+use cdkd_core::stack_plan::view::StackView;
+use cdkd_core::{Code, NextCommand};
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use serde_json::{Map, Value, json};
+
+use crate::deploy::merge::merge;
+use crate::deploy::request::Upload;
+use crate::screen::follow::{Ended, follow};
+use crate::screen::terminal::Terminal;
+
+/// The runs that have ended, by their accounts.
+pub type Results = BTreeMap<Account, Ended>;
+
+/// A client for each account.
+pub struct Installations(BTreeMap<Account, Client>);
+
+impl Installations {
+    /// Connects to all accounts. Returns those that could be reached, and an error that names the others.
+    pub async fn connect(
+        home: &Client,
+        accounts: impl IntoIterator<Item = &Account>,
+        role_path: &str,
+        only_plans: bool,
+    ) -> Result<(Self, Option<Error>)> {
+        let is_denied = |error: &Error| error.is(Code::AccessDenied);
+        let connect = async |account: &Account| {
+            if account.as_str() == home.account {
+                return (account.clone(), Ok(home.clone()));
+            }
+            let with = async |role: &str| {
+                Box::pin(home.assume_role(account.as_str(), &format!("{role_path}{role}"))).await
+            };
+            let client = match with("cdkd-deployer").await {
+                Err(error) if only_plans && is_denied(&error) => with("cdkd-planner").await,
+                other => other,
+            };
+            (account.clone(), client)
+        };
+        let mut clients = BTreeMap::new();
+        let mut closed = Vec::new();
+        for (account, client) in join_all(accounts.into_iter().map(connect)).await {
+            match client {
+                Err(error) if is_denied(&error) => closed.push(account.to_string()),
+                client => drop(clients.insert(account, client?)),
+            }
+        }
+        let error = (!closed.is_empty()).then(|| {
+            let message = format!(
+                "cdkd in {} of account {} is not installed, or does not trust {}",
+                home.region,
+                closed.join(" or "),
+                home.caller
+            );
+            Error::of(Code::WrongAccount, message).hint(format!(
+                "run {} in that account, and allow `sts:AssumeRole` for its roles in this account; or name only stacks of \
+                 this account, with `--exclusively`",
+                NextCommand::install_with_trust(&home.account)
+            ))
+        });
+        Ok((Self(clients), error))
+    }
+
+    pub fn are_only(&self, home: &Client) -> bool {
+        self.0.keys().all(|account| account.as_str() == home.account)
+    }
+
+    pub fn client(&self, account: &Account) -> Result<&Client> {
+        let unknown = || Error::of(Code::InternalError, format!("account {account} is not connected"));
+        self.0.get(account).ok_or_else(unknown)
+    }
+
+    /// Plans each account after those that it needs, so that it knows which of their outputs change.
+    pub async fn plan(
+        &self,
+        runs: &[AccountRun],
+        input: &DeployRequest,
+        upload: &Upload,
+        terminal: &Terminal,
+    ) -> Result<Ended> {
+        let start = |run: &AccountRun, earlier: &Results| {
+            let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
+            for (account, planned) in earlier.iter().filter(|(account, _)| run.needs.contains(account)) {
+                input.start.pending_outputs.add(account.as_str(), planned.shown());
+            }
+            let account = run.account.clone();
+            let terminal = terminal.of_account(run.account.as_str());
+            async move {
+                let client = self.client(&account)?;
+                input.start.assembly =
+                    Some(upload.send(client, input.start.options.dry_run, &terminal).await?);
+                follow(client, &client.start_whole_plan(input).await?, &terminal).await
+            }
+        };
+        // A plan that fails because it has changes is complete.
+        let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
+        let mut results = in_order(runs, |run| (&run.account, &run.needs), start, is_usable).await?;
+        let mut plans = Vec::new();
+        for run in runs {
+            let Some(planned) = results.get_mut(&run.account) else { continue };
+            plans.extend(planned.plan_id().map(|id| AccountPlan {
+                account: run.account.clone(),
+                id: id.to_owned(),
+                needs: run.needs.clone(),
+            }));
+            describe(run, &mut planned.result);
+            planned.view = view(&planned.result);
+        }
+        let is_kept = |planned: &Ended| {
+            planned.plan_id().is_some() || planned.error.is_none() && planned.shown().is_empty()
+        };
+        let is_whole = runs.iter().all(|run| results.get(&run.account).is_some_and(is_kept));
+        let id = (is_whole && !plans.is_empty()).then(|| AccountPlan::join(&plans));
+        Ok(merge(runs.iter().map(|run| &run.account), results, id.as_deref()))
+    }
+
+    /// Deploys each account as soon as those that it needs have succeeded. Each run is planned and judged in its own turn.
+    pub async fn deploy_guarded(
+        &self,
+        runs: &[AccountRun],
+        input: &DeployRequest,
+        upload: &Upload,
+        terminal: &Terminal,
+    ) -> Result<Ended> {
+        let start = |run: &AccountRun, _: &Results| {
+            let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
+            let account = run.account.clone();
+            let terminal = terminal.of_account(account.as_str());
+            async move {
+                let client = self.client(&account)?;
+                input.start.assembly = Some(upload.send(client, false, &terminal).await?);
+                follow(client, &client.start(Machine::Deploy, &json!(input)).await?, &terminal).await
+            }
+        };
+
+        let results =
+            in_order(runs, |run| (&run.account, &run.needs), start, |ended| ended.error.is_none()).await?;
+        Ok(merge(runs.iter().map(|run| &run.account), results, None))
+    }
+
+    /// Deploys each plan as soon as those that it needs have succeeded.
+    pub async fn deploy(
+        &self,
+        plans: &[AccountPlan],
+        input: &DeployRequest,
+        terminal: &Terminal,
+    ) -> Result<Ended> {
+        let start = |plan: &AccountPlan, _: &Results| {
+            let mut input = input.clone();
+            input.start.plan_id = Some(plan.id.clone());
+            let input = json!(input);
+            let account = plan.account.clone();
+            let terminal = terminal.of_account(plan.account.as_str());
+            async move {
+                let client = self.client(&account)?;
+                follow(client, &client.start(Machine::Deploy, &input).await?, &terminal).await
+            }
+        };
+        let results =
+            in_order(plans, |plan| (&plan.account, &plan.needs), start, |ended| ended.error.is_none())
+                .await?;
+        Ok(merge(plans.iter().map(|plan| &plan.account), results, None))
+    }
+}
+
+/// Starts the work of each account when the results of those that it needs are usable. One whose needs fail has no result.
+///
+/// # Errors
+/// Fails only if the person has ended the waiting.
+async fn in_order<T, Work: Future<Output = Result<Ended>>>(
+    all: &[T],
+    place: fn(&T) -> (&Account, &BTreeSet<Account>),
+    start: impl Fn(&T, &Results) -> Work,
+    is_usable: fn(&Ended) -> bool,
+) -> Result<Results> {
+    let mut waiting = Vec::from_iter(all);
+    let mut results = Results::new();
+    let mut running = FuturesUnordered::new();
+    loop {
+        let is_ready =
+            |run: &mut &T| place(run).1.iter().all(|need| results.get(need).is_some_and(is_usable));
+        for ready in waiting.extract_if(.., is_ready) {
+            let work = Box::pin(start(ready, &results));
+            running.push(async move { (place(ready).0.clone(), work.await) });
+        }
+        let Some((account, ended)) = running.next().await else { return Ok(results) };
+        let ended = match ended {
+            Err(error) if error.is(Code::StillRunning) => return Err(error),
+            Err(error) => Ended::new(json!({}), None, Some(error)),
+            Ok(ended) => ended,
+        };
+        results.insert(account, ended);
+    }
+}
+
+fn stack_of(key: &str) -> &str {
+    key.split_once(':').map_or(key, |(stack, _)| stack)
+}
+
+fn has_stack(run: &AccountRun, name: &str) -> bool {
+    name == ALL_STACKS || run.stacks.iter().any(|stack| stack.is_called(name))
+}
+
+/// Refuses what cannot be assigned to an account.
+pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
+    if !input.recreate.is_empty() {
+        return Err(Error::of(Code::InvalidInput, "`--recreate` works in one account at a time")
+            .hint("name only the stack of the resource, with `--exclusively`"));
+    }
+    // Each run sees only its own stacks, so none would notice that another one has the same logical id.
+    if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
+        let message = format!(
+            "`--allow-data-loss {id}` is ambiguous, because several accounts may have a resource with this logical id"
+        );
+        return Err(
+            Error::of(Code::InvalidInput, message).hint(format!("write `STACK.{id}`, or its construct path"))
+        );
+    }
+    let adopted = match &input.adopt {
+        Some(Adoption::Resources(resources)) => resources.keys().collect(),
+        _ => Vec::new(),
+    };
+    let mut stacks = input.parameters.keys().chain(adopted).map(|key| stack_of(key));
+    stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))).map_or(Ok(()), |name| {
+        let message = format!(
+            "parameters or resources to adopt are given for stack `{name}`, which is not part of this deploy"
+        );
+        Err(Error::of(Code::UnknownParameter, message))
+    })
+}
+
+/// Returns the part of an input that concerns an account. No account gets to see the values for another one.
+fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
+    let here = |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
+    let mut input = whole.clone();
+    input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
+    input.options.exclusively = !run.adds_exporters;
+    here(&mut input.parameters);
+    if let Some(Adoption::Resources(resources)) = &mut input.adopt {
+        here(resources);
+    }
+    input
+}
+
+/// Adds to the result of a plan why its stacks are there. The run was given all of them by name.
+fn describe(run: &AccountRun, result: &mut Value) {
+    for stack in &run.stacks {
+        if let Some(notices) = result["notices"].as_array_mut()
+            && !stack.is_named
+        {
+            let notice = format!("stack `{}` is included: other stacks depend on it", stack.display_name);
+            notices.push(json!(notice));
+        }
+        let is_stack = |plan: &&mut Value| {
+            let plan: StackView = view(plan);
+            plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
+        };
+        let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_stack);
+        if let Some((plan, stage)) = plan.zip(stack.unnamed_stage.as_ref()) {
+            plan["unnamedStage"] = json!(stage);
+        }
+    }
+}

@@ -1,0 +1,429 @@
+//! Has a deploy approved. A plan that a person has confirmed is deployed exactly. What nobody has to confirm is planned and judged by the
+//! run itself, under its locks, so that a command never has to join the line a second time.
+
+use cdkd_client::{Error, Result};
+use cdkd_core::error::Cause;
+use cdkd_core::input::execution::{DeployRequest, StartDeploy};
+use cdkd_core::input::options::{Approval, OnDataLoss};
+use cdkd_core::run::steps::finish::{Outcome, StackResult};
+use cdkd_core::stack_plan::view::approval;
+use cdkd_core::{Code, NextCommand};
+use serde_json::json;
+
+use crate::deploy::request::Request;
+use crate::deploy::saved_plans;
+use crate::screen::follow::Ended;
+use crate::screen::show;
+use crate::screen::terminal::{Terminal, is_yes};
+
+pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
+
+/// How often a plan is made if other runs keep outdating it.
+const TRIES: usize = 3;
+/// How often a plan is made at most. In a chain of stacks, each one that is deployed may outdate the plan of the next.
+const MOST_PLANS: usize = 50;
+
+/// Why a person is asked whose deploy has had its turn, and has to wait again.
+const LOST_PLACE: &str = "other runs deployed in the meantime, so it would also overwrite the changes of runs that were queued after it";
+
+/// Why a person is asked who has confirmed another plan in the same command.
+const OTHER_PLAN: &str = "the plan changed after you approved it";
+
+/// Why a person is asked who has declined a plan with moves.
+const WITHOUT_MOVES: &str = "it does not move the identical resources";
+
+pub fn level(text: &str) -> std::result::Result<Approval, String> {
+    serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
+}
+
+#[derive(Clone, Copy)]
+pub struct Approver {
+    /// What a flag or `cdk.json` says.
+    pub approval: Option<Approval>,
+    /// Whether all changes are approved in advance.
+    pub is_agreed: bool,
+    /// Whether an earlier deploy has shown that the installation obeys the same input, such as its refusal of data loss.
+    pub is_installation_proven: bool,
+}
+
+/// What has happened in a command before it has made its latest plan.
+#[derive(Clone, Copy)]
+struct Earlier {
+    has_lost_place: bool,
+    /// Whether a person has agreed to a plan that does not cover the latest one.
+    has_confirmed_other_plan: bool,
+    moves: Moves,
+}
+
+/// What a question has to do with the moves that a plan offers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Moves {
+    NotOffered,
+    /// The plan has them already, so one answer agrees to them and to all else.
+    Offered,
+    /// The person has declined them, and has not been asked about anything else.
+    Declined,
+    /// The person has declined a plan that had them, and needed an approval.
+    DeclinedWithPlan,
+}
+
+/// Why a plan may be deployed, or has to make way for another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Consent {
+    NotNeeded,
+    Confirmed,
+    /// The person wants no moves, so the plan without them has to be approved.
+    MovesDeclined(Moves),
+}
+
+impl Approver {
+    /// Returns the changes that need an approval even without a terminal.
+    pub fn demanded(self) -> Approval {
+        if self.is_agreed { Approval::default() } else { self.approval.unwrap_or_default() }
+    }
+
+    pub fn asks(self, terminal: &Terminal) -> bool {
+        terminal.can_ask() && !self.is_agreed && self.approval != Some(Approval::Never)
+    }
+
+    /// Whether nobody has said which changes are approved. A change of the owner of a stack then needs an approval.
+    const fn is_undecided(self) -> bool {
+        self.approval.is_none() && !self.is_agreed
+    }
+
+    /// Returns the input of a run that refuses by itself whatever would need an approval.
+    fn guarded_input(self, request: &Request, terminal: &Terminal) -> DeployRequest {
+        let mut input = request.whole_input();
+        input.keep_owners = self.is_undecided();
+        input.start.options.require_approval = self.demanded();
+
+        if self.asks(terminal) {
+            input.stop_to_ask = true;
+            input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
+            // A run in line may go to an installation that does not know `stopToAsk`.
+            if request.waits_in_line() {
+                input.start.options.on_data_loss = OnDataLoss::Refuse;
+            }
+        }
+        input
+    }
+
+    /// Fails unless the plan may be deployed. Shows it if it needs an approval.
+    fn approve(self, planned: &Ended, earlier: Earlier, terminal: &Terminal) -> Result<Consent> {
+        let show = || terminal.announce_plan(&planned.plan_to_approve(terminal));
+        // What AWS will say is only predicted, so AWS has the last word.
+        let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
+        let (predictions, refusals): (Vec<_>, Vec<_>) =
+            planned.refusals().into_iter().partition(|refusal| predicted.contains(&refusal.code.as_str()));
+        if let Some(refusal) = refusals.into_iter().next() {
+            show();
+            return Err(refusal.into());
+        }
+        let rule = saved_plans::reason(planned);
+        if let Some(rule) = &rule
+            && !saved_plans::can_be_confirmed(self.is_agreed, terminal)
+        {
+            show();
+            return Err(saved_plans::refusal(rule, NextCommand::deploy(), planned.plan_id()));
+        }
+        if rule.is_none() && !self.asks(terminal) {
+            let reason = if self.is_undecided() {
+                approval::change_of_owner(planned.shown())
+            } else {
+                approval::reason(planned.shown(), self.demanded())
+            };
+            let Some(reason) = reason else { return Ok(Consent::NotNeeded) };
+            show();
+            let message = format!("the deploy needs an approval, because {reason}");
+            let deploy = NextCommand::deploy().with_plan(planned.plan_id().unwrap_or("ID"));
+            let hint = format!("there is no terminal to prompt on: run {deploy}, or add `--yes`");
+            return Err(Error::of(Code::ApprovalRequired, message).hint(hint));
+        }
+        let mut concerns = approval::concerns(planned.shown(), self.approval);
+        concerns.extend(rule);
+        concerns.extend((!predictions.is_empty()).then(|| approval::PREDICTED_REFUSAL.to_owned()));
+        concerns.extend(earlier.has_lost_place.then(|| LOST_PLACE.to_owned()));
+        if earlier.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
+            concerns.push(OTHER_PLAN.to_owned());
+        }
+        concerns.extend((earlier.moves == Moves::DeclinedWithPlan).then(|| WITHOUT_MOVES.to_owned()));
+        match earlier.moves {
+            Moves::Offered if concerns.is_empty() => {
+                show();
+                return ask_for_moves(terminal);
+            }
+            // A run that stops to ask would offer the moves again.
+            Moves::Declined if concerns.is_empty() => return Ok(Consent::Confirmed),
+            _ if concerns.is_empty() => return Ok(Consent::NotNeeded),
+            _ => {}
+        }
+
+        show();
+        terminal.announce(&format!("This deploy needs your approval, because {}.", concerns.join(", and ")));
+        if earlier.moves == Moves::Offered {
+            let is_agreed = is_yes(&terminal.ask("Move the identical resources, and deploy it? [y/N] ")?);
+            return Ok(if is_agreed {
+                Consent::Confirmed
+            } else {
+                Consent::MovesDeclined(Moves::DeclinedWithPlan)
+            });
+        }
+        if terminal.confirm("Deploy it?")? {
+            Ok(Consent::Confirmed)
+        } else {
+            Err(Error::of(Code::NotConfirmed, "the deploy was not approved"))
+        }
+    }
+
+    /// Makes a plan, and has it approved. A person is first shown the plan with the moves that it offers.
+    async fn plan_and_approve(
+        self,
+        request: &mut Request,
+        mut earlier: Earlier,
+        terminal: &Terminal,
+    ) -> Result<(Ended, Consent)> {
+        let planning = &terminal.for_tentative_run();
+        let planned = request.plan(planning).await?.succeeded()?;
+        if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
+            let message = "the installed version of cdkd is too old to move or recreate resources, or to refuse data loss";
+            return Err(Error::of(Code::InvalidInput, message)
+                .hint(format!("upgrade the installation with {}", NextCommand::upgrade())));
+        }
+
+        if offers_moves(&planned) && self.asks(terminal) {
+            let as_given = request.input.move_resources.clone();
+            request.input.move_resources.get_or_insert_default().auto = true;
+            let with_moves = request.plan(planning).await?.succeeded()?;
+
+            let cannot_move =
+                with_moves.refusals().iter().any(|refusal| refusal.code == Code::CannotMove.name());
+            let consent = if cannot_move {
+                Consent::MovesDeclined(Moves::DeclinedWithPlan)
+            } else {
+                self.approve(&with_moves, Earlier { moves: Moves::Offered, ..earlier }, terminal)?
+            };
+            let Consent::MovesDeclined(moves) = consent else { return Ok((with_moves, consent)) };
+            earlier.moves = moves;
+            request.input.move_resources = as_given;
+        }
+
+        let consent = self.approve(&planned, earlier, terminal)?;
+        Ok((planned, consent))
+    }
+}
+
+/// Asks about a plan that needs no approval but for its moves.
+fn ask_for_moves(terminal: &Terminal) -> Result<Consent> {
+    let response =
+        terminal.ask("Move the identical resources instead of deleting and recreating them? [Y/n] ")?;
+    let is_declined = ["n", "no"].contains(&response.to_lowercase().as_str());
+    Ok(if is_declined { Consent::MovesDeclined(Moves::Declined) } else { Consent::Confirmed })
+}
+
+/// Whether an input relies on something that an earlier installation would ignore with a warning.
+fn needs_review(input: &StartDeploy) -> bool {
+    let guards = input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
+    guards || input.move_resources.is_some() || !input.recreate.is_empty()
+}
+
+/// Starts the deploy at once wherever the run can refuse by itself what needs an approval. Only then is a plan made and shown.
+pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
+    if request.input.plan_id.is_some() {
+        return request.deploy(terminal).await;
+    }
+    if has_to_plan_first(request, approver, terminal).await {
+        return Box::pin(plan_and_deploy(request, approver, None, terminal)).await;
+    }
+
+    // The log of a pipeline needs the id at once, because its job may be killed.
+    let first_try = &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
+    let ended =
+        Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), first_try)).await?;
+    let is_guarded = approver.asks(terminal) || has_guards(request, approver);
+    match &ended.error {
+        Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
+            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
+        }
+        // Values that earlier stacks have produced may need a new plan. Without a line, there is no place to lose by that.
+        Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
+            terminal.announce(show::summary(&ended.view, terminal).trim_end());
+            terminal.note(&error.message);
+            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
+        }
+        _ => Ok(ended),
+    }
+}
+
+fn has_guards(request: &Request, approver: Approver) -> bool {
+    approver.demanded() != Approval::Never || needs_review(&request.input)
+}
+
+async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
+    // No account may change if the plan of another one is refused.
+    if request.has_other_accounts() {
+        return true;
+    }
+
+    if approver.asks(terminal) {
+        // A question after the wait would cost the place in line.
+        let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
+        return expects_question || !request.client.stops_to_ask().await;
+    }
+
+    has_guards(request, approver) && !approver.is_installation_proven && !request.client.obeys_guards().await
+}
+
+/// Whether a run was refused for what its plan would do, so that the user needs to see that plan.
+pub fn is_explained_by_plan(error: &Error) -> bool {
+    error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
+}
+
+/// Plans, has the plan approved, and deploys. If the `earlier` run of the command was refused, it goes on only on a terminal.
+async fn plan_and_deploy(
+    request: &mut Request,
+    approver: Approver,
+    earlier: Option<&Ended>,
+    terminal: &Terminal,
+) -> Result<Ended> {
+    let mut tries = Tries::default();
+    let mut changed = earlier.map(changed_stacks).unwrap_or_default();
+    let mut refusal = earlier.and_then(|ended| ended.error.clone());
+    refusal.take_if(|error| approver.asks(terminal) || !is_explained_by_plan(error));
+
+    let mut has_confirmed = false;
+    loop {
+        let earlier = Earlier {
+            has_lost_place: request.waits_in_line() && tries.all > 0,
+            has_confirmed_other_plan: has_confirmed,
+            moves: Moves::NotOffered,
+        };
+        let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
+        let (planned, consent) = outcome.map_err(|error| after(&changed, &error))?;
+        has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
+        if let Some(refusal) = refusal.take()
+            && consent == Consent::NotNeeded
+        {
+            return Err(refusal);
+        }
+
+        let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
+        let is_judged_in_turn = consent == Consent::NotNeeded && request.waits_in_line();
+        let mut ended = if is_judged_in_turn {
+            Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
+        } else {
+            Box::pin(deploy_plan(request, id, terminal)).await?
+        };
+
+        if consent == Consent::Confirmed {
+            leave_out_repeats(&mut ended, &planned);
+        }
+
+        tries.count(ended.view.stacks.iter().any(is_deployed));
+        let Some(error) = &ended.error else { return Ok(ended) };
+        let needs_new_plan = error.is(Code::PlanOutdated) || is_judged_in_turn && is_explained_by_plan(error);
+        let may_try_again = !request.waits_in_line() || approver.asks(terminal);
+        if !needs_new_plan || !may_try_again || tries.are_used_up() {
+            return Ok(ended);
+        }
+
+        let stacks = changed_stacks(&ended);
+        if !stacks.is_empty() {
+            terminal.announce(show::summary(&ended.view, terminal).trim_end());
+        }
+        changed.extend(stacks);
+        terminal.note(&error.message);
+        terminal.note("something changed since the plan was made, so cdkd is planning again");
+    }
+}
+
+pub async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
+    let of_plan = of_plan(&request.input, id);
+    let input = std::mem::replace(&mut request.input, of_plan);
+    let ended = request.deploy(terminal).await;
+    request.input = input;
+    ended
+}
+
+const fn is_deployed(result: &StackResult) -> bool {
+    matches!(result.summary.outcome, Outcome::Deployed | Outcome::DeletesPending)
+}
+
+fn changed_stacks(ended: &Ended) -> Vec<String> {
+    let mut changed = Vec::new();
+    for result in &ended.view.stacks {
+        if is_deployed(result) || result.steps.iter().flatten().next().is_some() {
+            changed.push(result.summary.key().to_string());
+        }
+    }
+    changed
+}
+
+/// The plans of one command that were deployed, or found out of date.
+#[derive(Default)]
+struct Tries {
+    all: usize,
+    /// Those that have deployed no stack.
+    in_vain: usize,
+}
+
+impl Tries {
+    fn count(&mut self, has_deployed: bool) {
+        self.all += 1;
+        if !has_deployed {
+            self.in_vain += 1;
+        }
+    }
+
+    const fn are_used_up(&self) -> bool {
+        self.in_vain >= TRIES || self.all >= MOST_PLANS
+    }
+}
+
+/// Adds to the error that ends a deploy which stacks its earlier runs have changed.
+fn after(changed: &[String], error: &Error) -> Error {
+    let done = match changed {
+        [] if error.is(Code::NotConfirmed) => ", and nothing was changed".to_owned(),
+        [] => String::new(),
+        _ => format!("; this command has already changed {}", changed.join(", ")),
+    };
+    Cause { message: format!("{}{done}", error.message), ..Cause::clone(error) }.into()
+}
+
+fn offers_moves(planned: &Ended) -> bool {
+    planned.shown().iter().any(|plan| !plan.offered_moves.is_empty())
+}
+
+/// Leaves out of a result what a person has just read in its plan. The JSON keeps it.
+fn leave_out_repeats(ended: &mut Ended, planned: &Ended) {
+    ended.view.notices.retain(|notice| !planned.view.notices.contains(notice));
+    ended.view.warnings.retain(|warning| !planned.view.warnings.contains(warning));
+}
+
+/// Returns the input that deploys a plan, and carries it out as `input` says.
+fn of_plan(input: &StartDeploy, id: &str) -> StartDeploy {
+    StartDeploy {
+        plan_id: Some(id.to_owned()),
+        options: input.options.split().execution,
+        started_by: input.started_by.clone(),
+        ..StartDeploy::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_that_has_deployed_stacks_is_no_failed_try() {
+        let plans_until_used_up = |has_deployed: fn(usize) -> bool| {
+            let mut tries = Tries::default();
+            while !tries.are_used_up() {
+                tries.count(has_deployed(tries.all));
+            }
+            tries.all
+        };
+        assert_eq!(plans_until_used_up(|_| false), TRIES);
+        assert_eq!(plans_until_used_up(|plan| plan < 5), 5 + TRIES);
+        assert_eq!(plans_until_used_up(|_| true), MOST_PLANS);
+    }
+}

@@ -1,0 +1,346 @@
+//! `cancel`.
+
+use cdkd_client::{Client, Error, Execution, Machine, Result};
+use cdkd_core::error::Cause;
+use cdkd_core::references::abridged;
+use cdkd_core::run::cancellation;
+use cdkd_core::run::rollback::way_back::WayBack;
+use cdkd_core::run::steps::finish::{Outcome, StackSummary};
+use cdkd_core::text::one_line;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use serde_json::json;
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::deploy::rollback::Rollback;
+use crate::deployed::Deployed;
+use crate::screen::follow::{Ended, folder_of, look_on, stacks_of_run};
+use crate::screen::leave::has_begun;
+use crate::screen::terminal::Terminal;
+use crate::screen::{print, show};
+
+/// `docs/reference/limitations.md` has the time limits.
+const HOW_LONG: &str = "The rollback usually starts within seconds. An operation that AWS cannot abort has to finish first: that \
+ takes up to an hour for a custom resource in CloudFormation, and has no limit for other resources, such \
+ as a database. Ctrl-C only stops waiting; the run is still cancelled.";
+
+#[derive(Args)]
+pub struct Cancel {
+    /// The name of the run, a prefix of it, its ARN, or one of its stacks; defaults to the only run in progress
+    #[arg(value_name = "RUN | STACK")]
+    pub target: Option<String>,
+}
+
+/// A deploy or destroy that has not ended.
+struct Running {
+    execution: Execution,
+    stacks: Vec<String>,
+    started_by: String,
+    /// Whether it has locked its stacks. It has changed nothing before that.
+    has_begun: bool,
+}
+
+impl Running {
+    fn name(&self) -> &str {
+        show::short(self.execution.name())
+    }
+
+    fn describe(&self) -> String {
+        let kind = if self.execution.machine == Machine::Destroy { "destroy" } else { "deploy" };
+        let stacks = if self.stacks.is_empty() { "an app".to_owned() } else { self.stacks.join(", ") };
+        let waits = if self.has_begun { "" } else { ", not begun" };
+        format!("`{}` ({kind} of {stacks}{waits})", self.name())
+    }
+
+    /// Whether the run has nothing that it could undo.
+    fn is_only_stopped(&self) -> bool {
+        !self.has_begun || self.execution.machine == Machine::Destroy
+    }
+}
+
+impl Cancel {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let runs = running(&client).await?;
+
+        // The name of a run needs no app.
+        let is_run = |target: &String| {
+            runs.iter()
+                .any(|run| [&run.execution.arn, run.execution.name(), run.name()].contains(&target.as_str()))
+        };
+        let mut stack = None;
+        if !runs.is_empty() && !self.target.as_ref().is_none_or(is_run) {
+            stack = Some(Deployed { client: &client, config, terminal }.name().await?.0);
+        }
+
+        let run = choose(runs, self.target.as_deref(), stack.as_deref())?;
+        let execution = &run.execution.arn;
+        if config.print {
+            print::command(config, terminal, &aws_command(&client, &run));
+            return Ok(());
+        }
+
+        let is_of_other = self.target.is_none() && run.started_by != show::person(&client.caller);
+        let asks_first = is_of_other && terminal.can_ask();
+        if asks_first
+            && !terminal.confirm(&format!("Cancel {}, which someone else started?", run.describe()))?
+        {
+            return Ok(());
+        }
+
+        terminal.note(&format!("cancelling {}", run.describe()));
+        if !run.is_only_stopped() {
+            terminal.note(HOW_LONG);
+        }
+        if run.execution.machine == Machine::Deploy {
+            let cancelled = client.cancel(execution).await;
+            if run.has_begun {
+                cancelled?;
+            }
+        }
+        if run.is_only_stopped() {
+            client.stop(execution).await?;
+        }
+
+        let ended = Box::pin(look_on(&client, execution, terminal)).await?;
+        // The command is printed anyway, so nobody gets a second question.
+        let terminal = &if asks_first { terminal.without_questions() } else { terminal.clone() };
+        Box::pin(conclude(&client, &run, ended, config, terminal)).await
+    }
+}
+
+/// Puts the name of whoever has cancelled a run into its error. The run itself only sees that somebody has.
+pub async fn name_canceller(client: &Client, run: &str, error: &mut Error) {
+    let anonymous = cancellation::error();
+    if error.message.contains(anonymous.message())
+        && let Ok(Some(caller)) = client.cancelled_by(run).await
+    {
+        let named = format!("{} cancelled the deploy", one_line(show::person(&caller)));
+        *error = Cause { message: error.message.replace(anonymous.message(), &named), ..Cause::clone(error) }
+            .into();
+    }
+}
+
+fn aws_command(client: &Client, run: &Running) -> String {
+    let execution = &run.execution.arn;
+    if run.is_only_stopped() {
+        return format!("aws stepfunctions stop-execution --execution-arn {execution}");
+    }
+
+    let (bucket, key) = client.cancellation_marker(execution);
+    format!("aws s3api put-object --bucket {bucket} --key {}", print::quoted(&key))
+}
+
+async fn running(client: &Client) -> Result<Vec<Running>> {
+    let (deploys, destroys) =
+        futures::join!(client.running(Machine::Deploy), client.running(Machine::Destroy));
+    let mut executions = deploys?;
+    match destroys {
+        // The role of another account may only deploy.
+        Err(error) if error.is(Code::AccessDenied) => {}
+        destroys => executions.extend(destroys?),
+    }
+
+    let found =
+        futures::future::try_join_all(executions.into_iter().map(|execution| describe(client, execution)));
+    Ok(found.await?.into_iter().flatten().collect())
+}
+
+/// Returns `None` for a dry run.
+async fn describe(client: &Client, execution: Execution) -> Result<Option<Running>> {
+    let folder = folder_of(&execution.arn);
+    let (described, selected) =
+        futures::try_join!(client.describe(&execution.arn), stacks_of_run(client, &folder))?;
+    let input = described.input;
+    if input["dryRun"] == true || input["options"]["dryRun"] == true {
+        return Ok(None);
+    }
+
+    let has_begun = has_begun(client, &folder, selected.as_deref().unwrap_or_default()).await?;
+    let stacks = match selected {
+        Some(selected) => selected.iter().map(|stack| stack.stack.to_string()).collect(),
+        None => show::items(&input["stacks"]).map(show::plain).collect(),
+    };
+    let started_by = input["startedBy"].as_str().unwrap_or_default().to_owned();
+    Ok(Some(Running { execution, stacks, started_by, has_begun }))
+}
+
+/// Finds the run that is meant. `stack` is the target as the name of a stack.
+fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> Result<Running> {
+    if let Some(target) = target {
+        let has_stack = |run: &Running| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
+        let meanings: [&dyn Fn(&Running) -> bool; 4] = [
+            &|run| run.execution.arn == target || run.execution.name() == target,
+            &|run| has_stack(run) && run.has_begun,
+            &has_stack,
+            &|run| !target.is_empty() && run.execution.name().starts_with(target),
+        ];
+        let meaning = meanings.into_iter().find(|fits| runs.iter().any(fits));
+        runs.retain(|run| meaning.is_some_and(|fits| fits(run)));
+    }
+
+    if runs.len() > 1 {
+        let names: Vec<String> = runs.iter().map(Running::describe).collect();
+        let message = format!("several runs are in progress: {}", names.join(", "));
+        let commands: Vec<String> =
+            runs.iter().map(|run| NextCommand::cancel(Some(run.name())).to_string()).collect();
+        return Err(Error::of(Code::InvalidInput, message)
+            .hint(format!("name one of them: {}", commands.join(" or "))));
+    }
+    runs.pop().ok_or_else(|| {
+        let of_target = target.map(|target| format!(" of `{target}`")).unwrap_or_default();
+        Error::of(Code::InvalidInput, format!("no deploy or destroy{of_target} is in progress")).hint(
+            format!(
+                "{} lists the newest runs, and {} undoes the last deploy",
+                NextCommand::runs(),
+                NextCommand::rollback([])
+            ),
+        )
+    })
+}
+
+/// Returns how the stacks are undone that had finished before a deploy was cancelled.
+fn way_back(run: &Running, ended: &Ended) -> Option<WayBack> {
+    let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
+    if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
+        return Some(show::with_short_run(way_back));
+    }
+
+    // A deploy that has succeeded has no error, and an earlier version of cdkd writes no such detail.
+    let stacks = cancellation::to_roll_back(ended.view.stacks.iter().map(|stack| &stack.summary));
+    (!stacks.is_empty())
+        .then(|| WayBack::Rollback { stacks: stacks.into_iter().collect(), before: run.name().to_owned() })
+}
+
+/// Says what the run has left, and how to undo the stacks that had finished.
+async fn conclude(
+    client: &Client,
+    run: &Running,
+    ended: Ended,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<()> {
+    let summaries: Vec<_> = ended.view.stacks.iter().map(|stack| &stack.summary).collect();
+    let is_deploy = run.execution.machine == Machine::Deploy;
+    let way_back = if is_deploy { way_back(run, &ended) } else { None };
+    if !config.json && !summaries.is_empty() {
+        terminal.print(show::result(&ended, false, terminal).trim_end());
+    }
+
+    // A run may have begun just before it was stopped.
+    let folder = folder_of(&run.execution.arn);
+    let selected = stacks_of_run(client, &folder).await?.unwrap_or_default();
+    let has_begun = run.has_begun || has_begun(client, &folder, &selected).await?;
+    let is_left_half_way = summaries.iter().any(|summary| summary.outcome == Outcome::Failed);
+
+    let verdict = match &ended.error {
+        None => "The run had already ended, so it was not cancelled.",
+        Some(_) if !has_begun => "Cancelled. The run changed nothing.",
+        Some(_) if !is_deploy => {
+            "Stopped. Resources that were already deleted are not restored. The next run waits for deletes that are still in progress."
+        }
+        Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
+        Some(_) => "Cancelled.",
+    };
+    // Only the hint says that an earlier run has failed half way, or that there is no earlier deploy.
+    let needs_hint = |error: &&Error| {
+        error.details.contains_key("incompleteRun") || matches!(way_back, Some(WayBack::Destroy { .. }))
+    };
+    let hint = ended.error.as_ref().filter(needs_hint).and_then(|error| error.hint.as_deref());
+    let rollback = way_back.as_ref().filter(|way| matches!(way, WayBack::Rollback { .. }));
+    let command = rollback.map(|way| way.command().line());
+
+    if config.json {
+        let Execution { arn, .. } = &run.execution;
+        let is_cancelled = ended.error.is_some();
+        let mut result = json!({ "run": run.execution.name(), "execution": arn, "cancelled": is_cancelled, "stacks": summaries, "rollback": command });
+        if let Some(hint) = hint {
+            result["hint"] = json!(hint);
+        }
+        terminal.print(&format!("{result:#}"));
+        return Ok(());
+    }
+
+    let offers_rollback = hint.is_none() && command.is_some();
+    let outcomes = if is_deploy { outcomes_in_words(&summaries, offers_rollback) } else { String::new() };
+    terminal.print(&terminal.fit_result(&format!("{verdict}{outcomes}")));
+    if let Some(hint) = hint {
+        terminal.print(&terminal.with_sign_in_flags(&format!("hint: {hint}")));
+        return Ok(());
+    }
+
+    let (Some(command), Some(WayBack::Rollback { stacks, before })) = (command, way_back) else {
+        return Ok(());
+    };
+    terminal.print(&terminal.with_sign_in_flags(&command));
+    if terminal.can_ask() && terminal.ask("Run it now? [y/N] ")?.to_lowercase().starts_with('y') {
+        return Box::pin(Rollback::before_run(client, &Vec::from_iter(stacks), &before, config, terminal))
+            .await;
+    }
+    Ok(())
+}
+
+/// Returns the sentences that say which stacks were rolled back, and which keep the new release. Each begins with a space.
+fn outcomes_in_words(summaries: &[&StackSummary], offers_rollback: bool) -> String {
+    const NAMED: usize = 10;
+
+    let stacks_with = |outcomes: &[Outcome]| -> Vec<String> {
+        let stacks = summaries.iter().filter(|summary| outcomes.contains(&summary.outcome));
+        stacks.map(|summary| summary.stack.to_string()).collect()
+    };
+    let rolled_back = stacks_with(&[Outcome::RolledBack]);
+    let finished = stacks_with(&[Outcome::Deployed, Outcome::DeletesPending, Outcome::Destroyed]);
+
+    let mut sentences = Vec::new();
+    if !rolled_back.is_empty() {
+        let verb = if rolled_back.len() == 1 { "was" } else { "were" };
+        sentences.push(format!(" {} {verb} rolled back.", abridged(&rolled_back, NAMED, ", ")));
+    }
+    if !finished.is_empty() {
+        let them = if finished.len() == 1 { "it" } else { "them" };
+        let too = if rolled_back.is_empty() { "" } else { " too" };
+        let end = if offers_rollback { format!("; to roll {them} back{too}, run:") } else { ".".to_owned() };
+        sentences.push(format!(" {} had already finished{end}", abridged(&finished, NAMED, ", ")));
+    } else if offers_rollback {
+        sentences.push(" To return to the last complete deploy, run:".to_owned());
+    }
+    sentences.concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(target: Option<&str>) -> Result<String> {
+        let table = [("abc1", "Web", false), ("abc2", "Web", true), ("Web7", "Db", false)];
+        let runs = table.map(|(name, stack, has_begun)| Running {
+            execution: Execution {
+                arn: format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}"),
+                machine: Machine::Deploy,
+                status: "RUNNING".into(),
+                started: 0,
+                ended: None,
+            },
+            stacks: vec![stack.into()],
+            started_by: String::new(),
+            has_begun,
+        });
+        choose(runs.into(), target, target).map(|run| run.name().to_owned())
+    }
+
+    #[test]
+    fn a_stack_means_the_run_that_works_on_it() {
+        assert_eq!(chosen(Some("Web")).unwrap(), "abc2");
+        assert_eq!(chosen(Some("Db")).unwrap(), "Web7");
+        assert_eq!(chosen(Some("abc1")).unwrap(), "abc1");
+    }
+
+    #[test]
+    fn nothing_is_guessed_among_several_runs() {
+        for target in [None, Some("abc")] {
+            assert!(chosen(target).unwrap_err().message.starts_with("several runs are in progress"));
+        }
+        assert!(chosen(Some("Net")).unwrap_err().message.starts_with("no deploy or destroy of `Net`"));
+    }
+}

@@ -1,0 +1,714 @@
+//! `destroy`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
+
+use cdkd_client::{Client, Consumer, DeployedResource, Error, InCloudFormation, Machine, Result};
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::assembly::manifests::constructs::Construct;
+use cdkd_core::input::execution::StartDestroy;
+use cdkd_core::name::{RecordKey, StackName};
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::render::plan::security;
+use cdkd_core::resource_types::holds_data;
+use cdkd_core::run::documents::constructs::Constructs;
+use cdkd_core::run::queue::order;
+use cdkd_core::stack_plan::removal::losses::deletes_data;
+use cdkd_core::stack_plan::view::{Around, view};
+use cdkd_core::stack_plan::{self, Retained};
+use cdkd_core::state::Record;
+use cdkd_core::template::DeletionPolicy;
+use cdkd_core::text::{one_line, several};
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::deploy::region_runs::NamedStacks;
+use crate::deploy::saved_plans;
+use crate::deployed::{Deployed, Existing, Stacks, logical_ids, resources_of};
+use crate::inspect::readers::OutputReads;
+use crate::screen::follow::{Ended, follow, follow_with};
+use crate::screen::terminal::{Color, Terminal};
+use crate::screen::{print, show};
+
+/// How many resources without data of a stack are listed before it is destroyed.
+const LISTED: usize = 20;
+
+/// A name that no resource can have. A run that may lose only the data of this one refuses every loss, also in an earlier installation.
+const NO_RESOURCE: &str = "(none)";
+
+#[derive(Args, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Destroy {
+    /// The stacks to destroy: names, construct paths or patterns. Optional if the app has only one stack
+    pub stacks: Vec<String>,
+    /// Selects all stacks of the app that are not in a stage
+    #[arg(long)]
+    pub all: bool,
+    /// Destroys only the named stacks, as cdkd always does
+    #[arg(long, short)]
+    exclusively: bool,
+    /// How many stacks are destroyed at the same time; the default and the maximum is 40
+    #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
+    stack_concurrency: Option<NonZero<u32>>,
+    /// Leaves this resource in AWS, and any with the same logical id in the other stacks
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    retain: Vec<String>,
+    /// Retains all resources, and only removes the stacks from cdkd's state
+    #[arg(long, conflicts_with = "retain")]
+    retain_all: bool,
+    /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
+    #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
+    wait_in_line: Option<u32>,
+    /// Shows only what would be deleted and what would be retained, and fails if a destroy would be refused
+    #[arg(long)]
+    dry_run: bool,
+    /// Allows data loss for this resource, and refuses it for all others
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    allow_data_loss: Vec<String>,
+    /// The plan id that `--dry-run` printed. Needed if the installation requires a saved plan for these stacks
+    #[arg(long, value_name = "ID")]
+    plan: Option<String>,
+    /// Skips the confirmation prompt
+    #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
+    yes: bool,
+    /// The region of the stacks of one run, if they have one in common.
+    #[arg(skip)]
+    region: Option<String>,
+    #[arg(skip)]
+    refuses_data_loss: bool,
+}
+
+impl Destroy {
+    pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let is_planned_in_turn =
+            self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
+        let among = if is_planned_in_turn { Stacks::AlsoAwaited } else { Stacks::OnRecord };
+        let deployed = Deployed { client: &client, config, terminal };
+        let existing = Box::pin(deployed.existing(self.all, among)).await?;
+        if matches!(existing, Existing::Guessed(_))
+            && self.yes
+            && self.plan.is_none()
+            && let Some(name) = Box::pin(deployed.possible_construct_path()).await
+        {
+            terminal
+                .warn(&format!("`{name}` may be the construct path of a different stack of the app, so this destroy refuses to delete data"));
+            self.refuses_data_loss = true;
+        }
+
+        let are_of_app = matches!(existing, Existing::Found { .. });
+        if let Existing::Found { missing, .. } = &existing {
+            Box::pin(confirm_absence(&client, missing, terminal)).await?;
+        }
+
+        let found = existing.runs();
+        if found.is_empty() {
+            say_nothing_is_left(config, terminal);
+            return Ok(());
+        }
+        if found.len() > 1
+            && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
+        {
+            let message = "`--plan`, `--retain` and `--allow-data-loss` work in one region at a time, and these stacks are in several regions";
+            return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
+        }
+        let mut runs = Vec::new();
+        for NamedStacks { stacks, region } in found {
+            runs.push(Self { stacks, region, ..self.clone() }.with_resources(&client, config).await?);
+        }
+        if config.print {
+            for (run, _) in &runs {
+                run.print(&client, config, terminal).await?;
+            }
+            return Ok(());
+        }
+        let all: Vec<&Self> = runs.iter().map(|(run, _)| run).collect();
+        if self.dry_run {
+            for run in &all {
+                Box::pin(run.plan_only(&client, config, terminal)).await?;
+            }
+            return Ok(());
+        }
+        if let [(run, resources)] = runs.as_slice()
+            && let Some(plan) = Box::pin(run.plan_confirmed_in_advance(&client, terminal)).await?
+        {
+            let confirmed = Self { plan: Some(plan), ..run.clone() };
+            return Box::pin(confirmed.destroy(&client, resources, config, terminal)).await;
+        }
+        if self.yes {
+            Box::pin(warn_of_readers(&client, &all, terminal)).await;
+        } else if !Box::pin(confirm(&client, &all, terminal)).await? {
+            return Err(Error::of(
+                Code::NotConfirmed,
+                "the destroy was not approved, and nothing was changed",
+            ));
+        }
+        for (run, resources) in &runs {
+            match Box::pin(run.destroy(&client, resources, config, terminal)).await {
+                // A stack that had only the lock of a stopped run may have gone since a pattern selected it, and an awaited one
+                // may never have come.
+                Err(error) if error.is(Code::StackNotFound) && (are_of_app || run.stacks != self.stacks) => {
+                    match run.without_missing_stacks(&client).await? {
+                        Some(rest) => Box::pin(rest.destroy(&client, resources, config, terminal)).await?,
+                        None => say_nothing_is_left(config, terminal),
+                    }
+                }
+                ended => ended?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the destroy of those stacks that still exist, if any does.
+    async fn without_missing_stacks(&self, client: &Client) -> Result<Option<Self>> {
+        let deployed = client.stacks().await?;
+        let mut rest = self.clone();
+        rest.stacks.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
+        Ok((!rest.stacks.is_empty()).then_some(rest))
+    }
+
+    /// Reads the resources if their names are needed, and replaces the construct paths among those to retain.
+    async fn with_resources(
+        mut self,
+        client: &Client,
+        config: &Config,
+    ) -> Result<(Self, Vec<DeployedResource>)> {
+        let needs_names = !config.print && !config.quiet && !config.json
+            || self.retain.iter().any(|name| name.contains('/'));
+        let resources = if needs_names {
+            resources_of(client, &self.stacks, self.region.as_deref()).await
+        } else {
+            Vec::new()
+        };
+        self.retain = logical_ids(&self.retain, &resources)?;
+        Ok((self, resources))
+    }
+
+    fn names(&self, with_region: bool) -> String {
+        match &self.region {
+            Some(region) if with_region => format!("{} ({region})", self.stacks.join(", ")),
+            _ => self.stacks.join(", "),
+        }
+    }
+
+    fn input(&self, client: &Client) -> StartDestroy {
+        let mut allow_data_loss = self.allow_data_loss.clone();
+        if self.refuses_data_loss && allow_data_loss.is_empty() {
+            allow_data_loss.push(NO_RESOURCE.to_owned());
+        }
+
+        StartDestroy {
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            retain: self.retain.clone(),
+            retain_all: self.retain_all,
+            hand_over: false,
+            plan_id: self.plan.clone(),
+            allow_data_loss,
+            only_if_expired: false,
+            lock_wait_seconds: self.wait_in_line.unwrap_or(0),
+            stack_concurrency: self.stack_concurrency,
+            dry_run: self.dry_run,
+            started_by: show::person(&client.caller).to_owned(),
+        }
+    }
+
+    async fn print(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
+        if self.dry_run && client.plans_destroys().await == Ok(false) {
+            let message = "the installed version of cdkd has no dry run for a destroy, so the printed command would really destroy the stacks";
+            return Err(Error::of(Code::InvalidInput, message)
+                .hint(format!("upgrade it with {}, or leave out `--print`", NextCommand::upgrade())));
+        }
+        print::start(config, terminal, client, Machine::Destroy, &json!(self.input(client)));
+        Ok(())
+    }
+
+    async fn plan_only(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
+        let Some(execution) = start_dry_run(client, &json!(self.input(client)), terminal).await? else {
+            return list_stacks(client, &[self], terminal).await;
+        };
+        let ended = follow(client, &execution, terminal).await?.succeeded()?;
+        self.show_dry_run(client, &ended, config, terminal).await
+    }
+
+    async fn destroy(
+        &self,
+        client: &Client,
+        resources: &[DeployedResource],
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        let start = async |input: StartDestroy| {
+            let execution = client.start(Machine::Destroy, &json!(input)).await?;
+            follow_with(client, &execution, constructs_of(resources), terminal).await
+        };
+        let mut ended = Box::pin(start(self.input(client))).await?;
+        if let Some(refusal) = ended.error.clone().filter(saved_plans::is_demanded_by) {
+            let plan_id = Box::pin(self.confirmed_plan(client, refusal, terminal)).await?;
+            ended = Box::pin(start(StartDestroy { plan_id: Some(plan_id), ..self.input(client) })).await?;
+        }
+        if let Some(error) = ended.error {
+            return Err(self.with_indirect_consumers(client, error).await);
+        }
+        terminal.print(&show::result(&ended, config.json, terminal));
+        Ok(())
+    }
+
+    /// Asks about the saved plan at once if the installation needs one, so that a person is not asked twice. Returns its id.
+    async fn plan_confirmed_in_advance(
+        &self,
+        client: &Client,
+        terminal: &Terminal,
+    ) -> Result<Option<String>> {
+        if self.plan.is_some() || !saved_plans::can_be_confirmed(self.yes, terminal) {
+            return Ok(None);
+        }
+        let Ok(Some(installation)) = client.installation().await else { return Ok(None) };
+        if installation.parameters.get("SavedPlanStacks").is_none_or(String::is_empty) {
+            return Ok(None);
+        }
+
+        let planned = self.plan_for_question(client, terminal).await?;
+        let Some(notice) = saved_plans::reason(&planned) else { return Ok(None) };
+        let reason = notice.split(": add `--plan").next().unwrap_or_default();
+        self.confirm_plan(&planned, Error::of(Code::RefusedByRule, reason), terminal).map(Some)
+    }
+
+    /// Prints the plan of a destroy that was refused without one. Returns its id if a person confirms it.
+    async fn confirmed_plan(&self, client: &Client, refusal: Error, terminal: &Terminal) -> Result<String> {
+        let planned = self.plan_for_question(client, terminal).await?;
+        self.confirm_plan(&planned, refusal, terminal)
+    }
+
+    async fn plan_for_question(&self, client: &Client, terminal: &Terminal) -> Result<Ended> {
+        let dry_run = StartDestroy { dry_run: true, ..self.input(client) };
+        let execution = client.start(Machine::Destroy, &json!(dry_run)).await?;
+        follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()
+    }
+
+    fn confirm_plan(&self, planned: &Ended, refusal: Error, terminal: &Terminal) -> Result<String> {
+        if planned.destroy_text(terminal).is_none() {
+            return Err(refusal);
+        }
+        terminal.announce_plan(&planned.plan_to_approve(terminal));
+        if let Some(other) = planned.view.destroy.refusals.first() {
+            return Err(other.clone().into());
+        }
+        let Some(id) = planned.plan_id() else { return Err(refusal) };
+        if !saved_plans::can_be_confirmed(self.yes, terminal) {
+            return Err(saved_plans::refusal(&refusal.message, self.command(), Some(id)));
+        }
+
+        terminal.announce(&format!("This destroy needs your approval, because {}.", refusal.message));
+        if terminal.confirm(&format!("Destroy {}?", self.names(false)))? {
+            Ok(id.to_owned())
+        } else {
+            Err(Error::of(Code::NotConfirmed, "the plan of the destroy was not approved"))
+        }
+    }
+
+    /// Returns the command that destroys the same stacks in the same way, without a question.
+    fn command(&self) -> NextCommand {
+        let stacks = self.stacks.iter().map(String::as_str);
+        let mut command = self.with_retained(NextCommand::destroy_named(stacks, self.region.as_deref()));
+        for name in &self.allow_data_loss {
+            command = command.allowing_data_loss(name);
+        }
+        command.without_question()
+    }
+
+    /// Adds the flags without which a command would delete what was meant to stay.
+    fn with_retained(&self, mut command: NextCommand) -> NextCommand {
+        for id in &self.retain {
+            command = command.retaining(id);
+        }
+        if self.retain_all { command.retaining_all() } else { command }
+    }
+
+    /// Returns the named stacks that are on record. As in the run, others do not count unless all are missing.
+    async fn deployed(&self, client: &Client, terminal: &Terminal) -> Result<Vec<RecordKey>> {
+        let mut keys = Vec::new();
+        let mut missing = Vec::new();
+        for stack in &self.stacks {
+            let root = stack.parse::<StackName>()?.root();
+            if root.as_str() != stack {
+                let message = format!("`{stack}` is a nested stack of `{root}`");
+                return Err(Error::of(Code::InvalidInput, message)
+                    .hint(format!("destroy `{root}`; its nested stacks are destroyed with it")));
+            }
+            let found = match client.find_stack(stack, self.region.as_deref()).await {
+                Ok(key) => client.record(&key).await.map(|_| key),
+                other => other,
+            };
+            match found {
+                Err(error) if error.is(Code::StackNotFound) => missing.push(error),
+                found => keys.push(found?),
+            }
+        }
+        for error in missing {
+            if keys.is_empty() {
+                return Err(error);
+            }
+            terminal.note(&error.message);
+        }
+        Ok(keys)
+    }
+
+    /// Prints what a destroy would do, and fails as it would.
+    async fn show_dry_run(
+        &self,
+        client: &Client,
+        ended: &Ended,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        terminal.print(&match &ended.destroy_text(terminal) {
+            Some(plan) if !config.json => show::colored_plan(plan, terminal),
+            // Counts in words would read as if something had been deleted.
+            _ => format!("{:#}", ended.result),
+        });
+        let Some(refusal) = ended.view.destroy.refusals.first().cloned() else { return Ok(()) };
+        let consumers = refusal.details.get("consumers").map(consumers_in).unwrap_or_default();
+        Err(if consumers.is_empty() { refusal.into() } else { self.refused(client, &consumers).await })
+    }
+
+    /// Explains that the consumers have to go before or together with the stacks that were named.
+    async fn refused(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
+        let names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
+        let stacks = self.stacks.join(" ");
+        let names = names.join(" ");
+        let message = format!("{stacks} cannot be destroyed while other stacks import from it: {names}");
+        let hint = match Blockers::find(client, consumers).await {
+            Ok(blockers) => self.way_out(client, &blockers).await,
+            Err(error) => {
+                format!(
+                    "destroy the importing stacks first; cdkd could not check which stacks import from them: {}",
+                    error.message
+                )
+            }
+        };
+        Error::of(Code::StackHasActiveImportsError, message).hint(hint)
+    }
+
+    /// The hint of a run names only those that import from its stacks. Replaces it if others import from these in turn.
+    async fn with_indirect_consumers(&self, client: &Client, error: Error) -> Error {
+        let consumers = error.details.get("consumers").map(consumers_in).unwrap_or_default();
+        match Blockers::find(client, &consumers).await {
+            Ok(blockers) if blockers.stacks.len() > consumers.len() => {
+                error.hint(self.way_out(client, &blockers).await)
+            }
+            _ => error,
+        }
+    }
+
+    /// Returns a hint with the command that destroys the named stacks together with all that are in their way.
+    async fn way_out(&self, client: &Client, blockers: &Blockers) -> String {
+        if let Some(foreign) = blockers.of_cloudformation.first() {
+            return format!(
+                "{foreign} is a CloudFormation stack: remove its `Fn::ImportValue` and deploy it, or delete it in CloudFormation"
+            );
+        }
+        let others = blockers.stacks.iter().map(|key| key.stack.as_str());
+        let others = others.filter(|name| !self.stacks.iter().any(|named| named == name));
+        let names: Vec<&str> = others.chain(self.stacks.iter().map(String::as_str)).collect();
+        let mut region = self.region.as_deref();
+        for key in &blockers.stacks {
+            // The name may be deployed in other regions, too.
+            if region.is_none() && client.find_stack(key.stack.as_str(), None).await.is_err() {
+                region = Some(key.region.as_str());
+            }
+        }
+        format!("destroy them together: {}", self.with_retained(NextCommand::destroy_named(names, region)))
+    }
+
+    /// Returns the lines about the denials that end with a stack, although what they restrict stays.
+    fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
+        let mut record = Record::new(key);
+        for resource in resources.iter().filter(|resource| !resource.is_pending_delete) {
+            record.put_resource(ResourceAddress::borrowed(&resource.logical_id), resource.state.clone());
+        }
+        let listed: Vec<_> = self.retain.iter().filter_map(|id| id.parse().ok()).collect();
+        let Ok(plan) = stack_plan::destroy(key, &record, &Retained { listed: &listed, all: self.retain_all })
+        else {
+            return Vec::new();
+        };
+        let paths = resources
+            .iter()
+            .filter_map(|resource| Some((resource.address().clone(), resource.path.clone()?)))
+            .collect();
+        let shown = view(&plan, &Around { paths, ..Around::default() });
+        if shown.rights.is_empty() {
+            return Vec::new();
+        }
+        security(&[shown]).trim_end().lines().map(|line| format!("  {line}")).collect()
+    }
+
+    /// Returns a line for each resource that holds data, and for the first of the others.
+    fn list(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
+        let is_retained = |address: ResourceAddress| {
+            let has_policy = |resource: &DeployedResource| {
+                resource.logical_id == address
+                    && resource.state.deletion_policy().is_some_and(DeletionPolicy::retains)
+            };
+            self.retain.iter().any(|retained| *retained == address || *retained == address.logical_id())
+                || resources.iter().any(has_policy)
+        };
+        let line = |resource: &DeployedResource| {
+            let type_name = resource.state.type_name();
+            let name = one_line(resource.name());
+            let stays = self.retain_all
+                || !resource.is_pending_delete
+                    && resource.address().ancestors().chain([resource.address().clone()]).any(is_retained);
+            if stays {
+                return format!("  = {name}  {type_name}  stays in AWS");
+            }
+            let warning = if has_data(resource) { "  ! holds data" } else { "" };
+            terminal.paint_result(Color::Red, &format!("  - {name}  {type_name}{warning}"))
+        };
+        let (with_data, others): (Vec<_>, Vec<_>) = resources.iter().partition(|resource| has_data(resource));
+        let more = others.len().saturating_sub(LISTED);
+        let lines = others
+            .into_iter()
+            .take(LISTED)
+            .map(line)
+            .chain((more > 0).then(|| format!("  and {more} more without data")));
+        lines.chain(with_data.into_iter().map(line)).collect()
+    }
+
+    /// Lists what a destroy deletes and who uses the stack. `all` are the stacks that go together. Returns the
+    /// others that import from it, too.
+    async fn describe(
+        &self,
+        client: &Client,
+        key: &RecordKey,
+        all: &[RecordKey],
+        terminal: &Terminal,
+    ) -> Result<(String, BTreeSet<RecordKey>)> {
+        let resources = client.resources(key).await?;
+        let (consumers, warnings) = client.consumers(key).await?;
+        let mut lines = vec![format!("{key}: {}", several(resources.len(), "resource"))];
+        lines.extend(self.list(&resources, terminal));
+        lines.extend(
+            self.lifted_denials(key, &resources)
+                .iter()
+                .map(|line| terminal.paint_result(Color::Yellow, line)),
+        );
+        let mut imports: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
+        for consumer in &consumers {
+            imports.entry(root_of(consumer)?).or_default().insert(&consumer.export);
+        }
+        imports.retain(|consumer, _| !all.contains(consumer));
+        lines.extend(imports.iter().map(|(consumer, exports)| {
+            let count = exports.len();
+            let exports = if count == 1 { "an export".to_owned() } else { format!("{count} exports") };
+            terminal.paint_result(Color::Yellow, &format!("  ! {consumer} imports {exports}"))
+        }));
+        lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
+        Ok((lines.join("\n"), imports.into_keys().collect()))
+    }
+}
+
+/// Fails if a stack of the app that cdkd does not have is live in CloudFormation, where `cdk destroy` would delete it.
+async fn confirm_absence(client: &Client, missing: &[RecordKey], terminal: &Terminal) -> Result<()> {
+    for key in missing {
+        match client.in_cloudformation(key).await {
+            Ok(InCloudFormation::Nothing) => terminal.note(&format!("{key} is not deployed")),
+            Ok(_) => {
+                return Err(Error::of(
+                    Code::StackNotFound,
+                    format!("{key} is managed by CloudFormation, not by cdkd"),
+                )
+                .hint(format!(
+                    "destroy it with `cdk destroy`, adopt it with {}, or name only the other stacks",
+                    NextCommand::adopt([key])
+                )));
+            }
+            Err(error) if error.is(Code::AccessDenied) => {
+                terminal.warn(&format!(
+                    "cdkd does not manage {key}, and could not check whether CloudFormation does: {}",
+                    error.message
+                ));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn say_nothing_is_left(config: &Config, terminal: &Terminal) {
+    if !config.print {
+        terminal.print(if config.json { show::NO_STACKS } else { "there is nothing to destroy" });
+    }
+}
+
+/// Prints what the runs delete, and who uses their stacks. Fails if others import from them.
+async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<()> {
+    let mut keys_of_runs = Vec::new();
+    for run in runs {
+        keys_of_runs.push(run.deployed(client, terminal).await?);
+    }
+    let all = keys_of_runs.concat();
+    let reads = output_reads(client, terminal).await;
+    for (run, keys) in runs.iter().zip(&keys_of_runs) {
+        let mut consumers = BTreeSet::new();
+        for key in keys {
+            let (lines, others) = run.describe(client, key, &all, terminal).await?;
+            terminal.print(&lines);
+            for reader in remaining_readers(&reads, key, &all) {
+                terminal.print(&terminal.paint_result(Color::Yellow, &format!("  ! {reader}")));
+            }
+            consumers.extend(others);
+        }
+        if !consumers.is_empty() {
+            return Err(run.refused(client, &consumers).await);
+        }
+    }
+    Ok(())
+}
+
+/// Lists the stacks, and asks whether they are to be destroyed. It asks again if they have got other resources meanwhile.
+async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<bool> {
+    let names: Vec<String> = runs.iter().map(|run| run.names(runs.len() > 1)).collect();
+    let question = format!("Destroy {} in account {}?", names.join(", "), client.account);
+
+    let mut listed = deleted_resources(client, runs).await;
+    loop {
+        list_stacks(client, runs, terminal).await?;
+        if !terminal.confirm(&question)? {
+            return Ok(false);
+        }
+
+        let latest = deleted_resources(client, runs).await;
+        if latest.is_subset(&listed) {
+            return Ok(true);
+        }
+        terminal.note("somebody deployed after the list above was made, so here is the current list");
+        listed = latest;
+    }
+}
+
+/// Returns the types and the physical ids of the resources that no policy retains.
+async fn deleted_resources(client: &Client, runs: &[&Destroy]) -> BTreeSet<(String, String)> {
+    let mut deleted = BTreeSet::new();
+    for run in runs {
+        for DeployedResource { state, .. } in resources_of(client, &run.stacks, run.region.as_deref()).await {
+            if !state.deletion_policy().is_some_and(DeletionPolicy::retains) {
+                deleted.insert((state.type_name().to_string(), state.id().to_string()));
+            }
+        }
+    }
+    deleted
+}
+
+/// Names the readers to a caller who has skipped the listing. Nothing that goes wrong here keeps the destroy from its start.
+async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal) {
+    let reads = output_reads(client, terminal).await;
+    if reads.is_empty() {
+        return;
+    }
+    let mut keys = Vec::new();
+    for run in runs {
+        for stack in &run.stacks {
+            keys.extend(client.find_stack(stack, run.region.as_deref()).await.ok());
+        }
+    }
+    for reader in keys.iter().flat_map(|key| remaining_readers(&reads, key, &keys)) {
+        terminal.warn(&reader);
+    }
+}
+
+/// Returns the reads between all stacks. A read never refuses a destroy, so neither does a failure to find them.
+async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
+    let reads = OutputReads::load(client).await.inspect_err(|error| {
+        terminal.note(&format!("the stacks that read outputs are not shown: {}", error.message));
+    });
+    reads.unwrap_or_default()
+}
+
+/// Returns a sentence for each stack that reads from a destroyed one and stays. `all` are the stacks that go together.
+fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) -> Vec<String> {
+    let mut outputs: BTreeMap<RecordKey, usize> = BTreeMap::new();
+    for (reader, _) in reads.of_producer(key) {
+        *outputs.entry(lock_of(reader)).or_default() += 1;
+    }
+    outputs.retain(|reader, _| !all.contains(reader));
+    let sentence = |(reader, count)| {
+        format!(
+            "{reader} reads {} of {key}, and cannot be deployed after that stack is destroyed",
+            several(count, "output")
+        )
+    };
+    outputs.into_iter().map(sentence).collect()
+}
+
+/// Returns the names for the progress of a destroy, which has no app to take them from.
+fn constructs_of(resources: &[DeployedResource]) -> Constructs {
+    let mut constructs = Constructs::default();
+    for (resource, path) in resources.iter().filter_map(|resource| Some((resource, resource.path.clone()?))) {
+        let of_stack = constructs.stacks.entry(order::id(&resource.stack)).or_default();
+        of_stack.insert(resource.address().clone(), Construct { path, source: None });
+    }
+    constructs
+}
+
+/// Whether a resource holds data, or is a custom resource that may delete the data of another one.
+fn has_data(resource: &DeployedResource) -> bool {
+    holds_data(resource.state.type_name()) || deletes_data(&resource.state)
+}
+
+/// The consumers of some stacks, their consumers, and so on.
+#[derive(Default)]
+struct Blockers {
+    stacks: BTreeSet<RecordKey>,
+    /// Those of them that cdkd cannot destroy.
+    of_cloudformation: BTreeSet<RecordKey>,
+}
+
+impl Blockers {
+    async fn find(client: &Client, consumers: &BTreeSet<RecordKey>) -> Result<Self> {
+        let mut found = Self::default();
+        let mut to_visit = consumers.clone();
+        while let Some(key) = to_visit.pop_first() {
+            if !found.stacks.insert(key.clone()) {
+                continue;
+            }
+            if client.record(&key).await.is_err_and(|error| error.is(Code::StackNotFound)) {
+                found.of_cloudformation.insert(key);
+                continue;
+            }
+            for consumer in client.consumers(&key).await?.0 {
+                to_visit.insert(root_of(&consumer)?);
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the stack that has to go for a consumer to go. A nested stack goes only with its root.
+fn root_of(consumer: &Consumer) -> Result<RecordKey> {
+    Ok(RecordKey::new(consumer.stack.parse::<StackName>()?.root(), consumer.region.parse()?))
+}
+
+/// Reads the list of consumers in the details of a refusal.
+fn consumers_in(list: &Value) -> BTreeSet<RecordKey> {
+    show::items(list).filter_map(|consumer| root_of(&Consumer::deserialize(consumer).ok()?).ok()).collect()
+}
+
+/// Starts the dry run of a destroy. Returns `None` if the installation has none, or if the caller may not start it.
+async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> Result<Option<String>> {
+    let started = match client.plans_destroys().await {
+        Ok(true) => client.start(Machine::Destroy, input).await.map(Some),
+        other => other.map(|_| None),
+    };
+    let why = match started {
+        Ok(None) => "the installed `cdkd-destroy` has no dry run".to_owned(),
+        Err(error) if error.is(Code::AccessDenied) => error.message.clone(),
+        other => return other,
+    };
+    terminal.note(&format!("this dry run checks only the state and the imports: {why}"));
+    Ok(None)
+}

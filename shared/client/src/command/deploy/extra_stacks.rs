@@ -1,0 +1,77 @@
+//! Warns before a deploy that takes stacks which `cdk deploy` would leave alone.
+
+use cdkd_core::assembly::manifests::tree::Assembly;
+use cdkd_core::assembly::stacks::bundling::{Documents, chosen, with_dependencies};
+use cdkd_core::assembly::stacks::select::AppExport;
+use cdkd_core::assembly::{self, AssemblyReader};
+
+use crate::app::patterns;
+use crate::app::patterns::{Indices, Wildcards};
+use crate::deploy::request::{Request, StackSelection, selection};
+use crate::screen::terminal::Terminal;
+
+/// How many stacks a warning names.
+const LISTED: usize = 10;
+
+/// Returns whether a producer may join the run because its export is missing.
+///
+/// What is wrong with the request or the assembly is left to the run.
+pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) -> bool {
+    let Some(app) = &request.app else { return false };
+    let Ok(selected) = selection(&request.input, &request.client) else { return false };
+
+    let inspect = |assembly: &Assembly, documents: Documents<'_>| {
+        let taken = chosen(assembly, &selected, documents);
+        let extra = &taken - &of_cdk(assembly, &app.stacks, arguments);
+        if !extra.is_empty() {
+            terminal.warn(&format!(
+                "this also deploys {}, which `cdk deploy` would not deploy",
+                names(assembly, &extra)
+            ));
+        }
+
+        let may_grow =
+            taken.len() < assembly.stacks.len() && !arguments.exclusively && !request.has_other_accounts();
+        if may_grow { expected_exports(selected.clone(), documents) } else { Vec::new() }
+    };
+
+    let mut may_add_producer = false;
+    for AppExport { producer, name } in app.inspect(request.zip(), inspect).unwrap_or_default() {
+        if !request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some()) {
+            terminal.warn(&format!(
+                "unless the export `{name}` exists elsewhere, this also deploys {producer}, which `cdk deploy` would not deploy"
+            ));
+            may_add_producer = true;
+        }
+    }
+    may_add_producer
+}
+
+/// Returns the stacks that CDK deploys, and those that are named by their names in AWS.
+fn of_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelection) -> Indices {
+    let named = if words.is_empty() {
+        let top_level = patterns::top_level(assembly);
+        if arguments.all || top_level.len() == 1 { top_level } else { Indices::new() }
+    } else {
+        patterns::matches(assembly, words, Wildcards::OnlyPaths).unwrap_or_default().stacks
+    };
+    if arguments.exclusively { named } else { with_dependencies(assembly, named) }
+}
+
+fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec<AppExport> {
+    AssemblyReader::read(request, documents)
+        .into_iter()
+        .flat_map(|selection| selection.expected_exports)
+        .collect()
+}
+
+fn names(assembly: &Assembly, stacks: &Indices) -> String {
+    let paths: Vec<&str> = patterns::at(assembly, stacks)
+        .take(LISTED)
+        .map(|stack| stack.artifact.display_name.as_str())
+        .collect();
+    match stacks.len() - paths.len() {
+        0 => paths.join(", "),
+        more => format!("{} and {more} more", paths.join(", ")),
+    }
+}

@@ -1,0 +1,119 @@
+//! Finds stacks by the names that they have in an app. `list` and `synth` need nothing else.
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::manifests::manifest::Environment;
+use cdkd_core::assembly::manifests::tree::{Assembly, AssemblyStack};
+use cdkd_core::assembly::stacks::bundling::with_dependencies;
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::app::App;
+use crate::app::patterns;
+use crate::app::patterns::{Wildcards, is_in_account};
+use crate::config::Config;
+use crate::screen::terminal::Terminal;
+
+/// An app, and stacks of it.
+#[derive(Args, Debug, Default, PartialEq, Eq)]
+pub struct OfApp {
+    /// The app, followed by the stacks; defaults to the app in the current folder and all its stacks. The app is a folder with a
+    /// `cdk.json`, which is synthesized first, or a cloud assembly (folder or zip)
+    #[arg(value_name = "APP | STACK")]
+    pub names: Vec<String>,
+}
+
+#[derive(Args)]
+pub struct List {
+    #[command(flatten)]
+    pub of: OfApp,
+    /// Shows the account and the region of each stack, too
+    #[arg(long, short)]
+    long: bool,
+    /// Shows the stacks on which each stack depends, too
+    #[arg(long, short = 'd')]
+    show_dependencies: bool,
+}
+
+impl List {
+    pub fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let mut app = config.app()?;
+        app.list(None, config, terminal)?;
+        let assembly = app.all_stacks()?;
+        let listed =
+            with_dependencies(&assembly, patterns::select(&assembly, &app.stacks, Wildcards::AlsoNames)?);
+        let mut rows = Vec::new();
+        for AssemblyStack { artifact, dependencies, .. } in
+            listed.into_iter().filter_map(|n| assembly.stacks.get(n))
+        {
+            let path = &artifact.display_name;
+            let name = &artifact.name;
+            let place = &artifact.environment;
+            let mut row = json!({
+                "path": path, "stack": name, "account": place.account, "region": place.region,
+                "id": path, "name": name, "environment": environment_of_cdk(place),
+            });
+            let mut line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
+            if self.long {
+                let [account, region] =
+                    [&place.account, &place.region].map(|part| part.as_deref().unwrap_or("any"));
+                line = format!("{line}  {account}  {region}");
+            }
+            if self.show_dependencies {
+                let needed = dependencies.iter().filter_map(|index| assembly.stacks.get(*index));
+                let needed: Vec<&str> = needed.map(|stack| stack.artifact.display_name.as_str()).collect();
+                line.extend(needed.iter().flat_map(|path| ["\n  depends on ", path]));
+                row["dependencies"] = json!(needed);
+            }
+            rows.push(row);
+            if !config.json {
+                terminal.print(&line);
+            }
+        }
+        if config.json {
+            terminal.print(&format!("{:#}", Value::from(rows)));
+        }
+        Ok(())
+    }
+}
+
+/// Returns an environment as `cdk ls --long` prints it.
+fn environment_of_cdk(environment: &Environment) -> Value {
+    let account = environment.account.as_deref().unwrap_or("unknown-account");
+    let region = environment.region.as_deref().unwrap_or("unknown-region");
+    json!({ "account": account, "region": region, "name": format!("aws://{account}/{region}") })
+}
+
+/// Returns the construct paths of the stacks that `--all` stands for. As in the CDK command line tool, stages are left out.
+/// Warns of the stacks of other accounts, which that tool would take too.
+pub fn top_level(
+    app: &App,
+    assembly: &Assembly,
+    client: &Client,
+    terminal: &Terminal,
+) -> Result<Vec<String>> {
+    if app.is_whole_stage {
+        return Ok(app.stacks.clone());
+    }
+    if !app.stacks.is_empty() {
+        return Err(Error::of(Code::InvalidInput, "`--all` cannot be used with names of stacks")
+            .hint("leave one of them out"));
+    }
+
+    let mut paths = Vec::new();
+    for stack in assembly.stacks.iter().filter(|stack| stack.folder.is_empty()) {
+        let path = &stack.artifact.display_name;
+        if is_in_account(stack, &client.account) {
+            paths.push(path.clone());
+        } else {
+            let account = stack.artifact.environment.account.as_deref().unwrap_or_default();
+            terminal.warn(&format!("`{path}` belongs to account {account}, so it is left out of `--all`"));
+        }
+    }
+    if paths.is_empty() {
+        let message = format!("the app has no stack for account {} outside of stages", client.account);
+        return Err(Error::of(Code::StackNotFound, message)
+            .hint("name a stage, such as `'Dev/*'`, or all of them with `'**'`"));
+    }
+    Ok(paths)
+}

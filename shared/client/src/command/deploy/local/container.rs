@@ -1,0 +1,139 @@
+//! Builds images and runs containers, with `docker` or the program that `CDK_DOCKER` names.
+
+use std::io;
+use std::process::{Command, Stdio};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::manifests::asset_manifest::ImageSource;
+use cdkd_core::local::{Image, build_arguments};
+
+use super::process::{Process, not_started};
+use super::target::{Environment, Target};
+use crate::app::settings::variable;
+
+/// A secret reaches its container through the environment of `docker`, which these variables would steer.
+const OF_THE_ENGINE: [&str; 7] = ["CONTAINER", "DOCKER_", "HOME", "LD_", "PATH", "TMPDIR", "XDG_"];
+
+fn docker() -> Command {
+    let mut docker = Command::new(variable("CDK_DOCKER").unwrap_or_else(|| "docker".to_owned()));
+    docker.stdin(Stdio::null());
+    docker
+}
+
+/// Runs a command of `docker` to its end, and returns what it has printed.
+fn output(command: &mut Command, code: Code, doing: &str) -> Result<String> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output =
+        output.map_err(|error| not_started(command, &error).hint("install Docker, or set `CDK_DOCKER`"))?;
+    if !output.status.success() {
+        return Err(Error::of(code, format!("could not {doing}: {}", output.status)));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Builds or loads an image if the assembly has it. Returns its name for `docker`.
+pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
+    let (tag, source) = match image {
+        Image::Asset { tag, source } => (tag, source),
+        Image::Published(address) => return Ok(address.clone()),
+    };
+    let assembly = &target.app.assembly;
+    let mut command = docker();
+    match source.as_ref() {
+        ImageSource::Build(build) => {
+            let name = format!("cdkd-local:{tag}");
+            target.terminal.note(&format!("building the image {name}"));
+            command.args(["build", "--tag", &name]).args(build_arguments(build)?).arg(".");
+            command.current_dir(assembly.join(&build.folder)).stdout(io::stderr());
+            output(&mut command, Code::ImageBuildFailed, "build the image").map(|_| name)
+        }
+        ImageSource::Archive(path) => {
+            let loaded = output(
+                command.args(["load", "--input"]).arg(assembly.join(path)),
+                Code::ImageBuildFailed,
+                "load the image",
+            )?;
+            Ok(loaded.rsplit(' ').next().unwrap_or_default().to_owned())
+        }
+        ImageSource::Executable(_) => Err(Error::of(
+            Code::UnsupportedAsset,
+            "the image asset is built by a custom command, which `cdkdctl local` does not support",
+        )),
+    }
+}
+
+/// What a container is made of.
+pub struct Launch<'l> {
+    pub image: &'l str,
+    pub entry_point: &'l [String],
+    pub command: &'l [String],
+    pub environment: Environment,
+    /// Further options of `docker create`.
+    pub options: Vec<String>,
+}
+
+/// A container in the network of this machine. It is removed when this is dropped.
+pub struct Container(String);
+
+impl Container {
+    pub fn create(Launch { image, entry_point, command, environment, options }: Launch<'_>) -> Result<Self> {
+        let is_of_engine = |name: &str| {
+            OF_THE_ENGINE.iter().any(|reserved| {
+                name == *reserved
+                    || name.starts_with(reserved) && (reserved.ends_with('_') || *reserved == "CONTAINER")
+            })
+        };
+        if let Some((name, _)) = environment.secret.iter().find(|(name, _)| is_of_engine(name)) {
+            return Err(Error::of(
+                Code::InvalidInput,
+                format!(
+                    "the secret `{name}` cannot be passed to the container, because `docker` itself reads a variable of that name"
+                ),
+            ));
+        }
+        let container = Self(format!("cdkd-local-{}", uuid::Uuid::new_v4()));
+        let mut create = docker();
+        create.args(["create", "--network=host", "--name", &container.0]).args(options);
+        create.args(environment.open.iter().map(|(name, value)| format!("--env={name}={value}")));
+        create
+            .args(environment.secret.iter().map(|(name, _)| format!("--env={name}")))
+            .envs(environment.secret);
+        create.args(entry_point.first().map(|program| format!("--entrypoint={program}")));
+        create.args(["--", image]).args(entry_point.iter().skip(1)).args(command);
+        output(&mut create, Code::InvalidInput, &format!("create a container of `{image}`"))
+            .map(|_| container)
+    }
+
+    /// Starts the container. The process ends with it, and has its exit code.
+    pub fn start(&self, stdout: impl Into<Stdio>) -> Result<Process> {
+        Process::start(docker().args(["start", "--attach", &self.0]).stdout(stdout))
+    }
+
+    pub fn has_started(&self) -> bool {
+        let status = docker().args(["inspect", "--format={{.State.Status}}", &self.0]).output();
+        status.is_ok_and(|output| {
+            [&b"running"[..], b"exited", b"stopped"].contains(&output.stdout.trim_ascii())
+        })
+    }
+
+    /// Starts a command in the container, and hides what it prints.
+    pub fn exec(&self, command: &[String]) -> Result<Process> {
+        Process::start(
+            docker().args(["exec", &self.0]).args(command).stdout(Stdio::null()).stderr(Stdio::null()),
+        )
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        for arguments in [&["stop", "-t", "2"][..], &["rm", "--force", "--volumes"]] {
+            let mut command = docker();
+            command.args(arguments).arg(&self.0).stdout(Stdio::null()).stderr(Stdio::null());
+            // A second Ctrl-C must not reach it.
+            #[cfg(unix)]
+            std::os::unix::process::CommandExt::process_group(&mut command, 0);
+            let _gone = command.status();
+        }
+    }
+}

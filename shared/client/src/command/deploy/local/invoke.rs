@@ -1,0 +1,177 @@
+//! `local invoke`.
+
+use std::fs;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+
+use cdkd_archive::Archive;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::json::to_utf8;
+use cdkd_core::local::{Function, Package, Runtime, SourceOfCode};
+use serde_json::{Value, json};
+
+use super::container::{Container, Launch, prepare};
+use super::process::{INTERRUPTED, Process, Signals};
+use super::runtime_api::{Progress, serve};
+use super::search_paths::Folders;
+use super::target::Target;
+use crate::app::on_path;
+use crate::app::settings::unusable;
+
+/// How long a function may take until it asks for its event.
+const START: Duration = Duration::from_mins(1);
+
+pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
+    let Some(file) = file else { return Ok(b"{}".to_vec()) };
+    let mut event = Vec::new();
+    let read = if file == "-" {
+        io::stdin().read_to_end(&mut event)
+    } else {
+        fs::File::open(file).and_then(|mut opened| opened.read_to_end(&mut event))
+    };
+    read.map_err(|error| unusable(file, &error))?;
+    let event = to_utf8(event);
+    let wrong = |error| {
+        Error::of(Code::InvalidInput, format!("the event in `{}` is not JSON: {error}", file.display()))
+    };
+    serde_json::from_slice::<Value>(&event).map(|_| event).map_err(wrong)
+}
+
+pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
+    let Function { package, seconds } = Function::new(&target.values())?;
+    let variables = Function::environment(&target.values().properties, &target.function_name());
+    let mut environment = target.environment(variables).await?;
+    let limit = Duration::from_secs(seconds);
+    let served = serve(event, target.function_arn(), limit);
+    let (address, progress) =
+        served.map_err(|error| Error::of(Code::InternalError, format!("the Runtime API: {error}")))?;
+    environment.open.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
+    let image = match &package {
+        Package::Image { image, .. } => prepare(target, image)?,
+        Package::Files { .. } => String::new(),
+    };
+    let signals = Signals::catch()?;
+    let folder = crate::private::temporary_folder("cdkd-local-")?;
+    let (_container, mut process) = match &package {
+        Package::Image { entry_point, command, directory, .. } => {
+            let options = directory.iter().map(|folder| format!("--workdir={folder}")).collect();
+            let Some(container) = signals.unless_caught(Container::create(Launch {
+                image: &image,
+                entry_point,
+                command,
+                environment,
+                options,
+            }))?
+            else {
+                return Ok(INTERRUPTED.into());
+            };
+            let process = container.start(io::stderr())?;
+            (Some(container), process)
+        }
+        Package::Files { runtime, handler, code, layers, missing_layers } => {
+            for layer in missing_layers {
+                target.terminal.announce(&format!(
+                    "the layer {layer} is left out, because its code was not found in the assembly"
+                ));
+            }
+            // An ES module finds packages only in the folders above it: first those of the layers, then those of the app, which
+            // stand in for the AWS SDK of Lambda.
+            let opt = folder.path().join("opt");
+            let folders = Folders { task: opt.join("nodejs/task"), opt };
+            #[cfg(unix)]
+            let _without = std::path::absolute(target.app.settings.folder.join("node_modules"))
+                .and_then(|modules| std::os::unix::fs::symlink(modules, folder.path().join("node_modules")));
+            unpack(target, code, runtime, &folders.task)?;
+            layers.iter().try_for_each(|layer| unpack(target, layer, runtime, &folders.opt))?;
+            let mut command = program(target, runtime, &folders)?;
+            command.env("LANG", "en_US.UTF-8").env("LAMBDA_RUNTIME_DIR", folder.path());
+            command.env("_HANDLER", handler).env("LAMBDA_TASK_ROOT", &folders.task);
+            folders.set_search_paths(runtime, &mut environment, &mut command);
+            environment.apply(&mut command);
+            (None, Process::start(command.current_dir(&folders.task).stdout(io::stderr()))?)
+        }
+    };
+    let mut deadline = (Instant::now() + START, "The runtime did not request the event in time".to_owned());
+    let failure = |kind: &str, message: &str| {
+        Some((
+            json!({ "errorType": kind, "errorMessage": message }).to_string().into_bytes(),
+            ExitCode::FAILURE,
+        ))
+    };
+    let ended = signals.wait_for(|| {
+        // A response may come right before the end of the process.
+        let status = process.status();
+        Ok(match (progress.try_recv(), status) {
+            (Ok(Progress::Began), _) => {
+                deadline = (Instant::now() + limit, format!("Task timed out after {seconds}.00 seconds"));
+                None
+            }
+            (Ok(Progress::Responded(body)), _) => Some((body, ExitCode::SUCCESS)),
+            (Ok(Progress::Failed(body)), _) => Some((body, ExitCode::FAILURE)),
+            (_, Some(status)) => failure("Runtime.ExitError", &format!("The runtime exited with {status}")),
+            _ if Instant::now() > deadline.0 => failure("Sandbox.Timedout", &deadline.1),
+            _ => None,
+        })
+    })?;
+    let Some((body, code)) = ended else { return Ok(INTERRUPTED.into()) };
+    // The terminal would escape the carriage returns that JSON allows.
+    target.terminal.print(String::from_utf8_lossy(&body).replace("\r\n", "\n").replace('\r', " ").trim_end());
+    Ok(code)
+}
+
+/// Copies code into a folder, so that the function cannot change the assembly.
+fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &Path) -> Result<()> {
+    let assembly = &target.app.assembly;
+    let files = match source {
+        SourceOfCode::Folder(path) => Archive::of_folder(&assembly.join(path)),
+        SourceOfCode::Zip(path) => Archive::of_zip(
+            &fs::read(assembly.join(path)).map_err(|error| unusable(&assembly.join(path), &error))?,
+        ),
+        SourceOfCode::Inline(code) if *runtime == Runtime::Node => Ok(Archive::default()
+            .file("index.js", code.clone().into_bytes())
+            // Handlers ask for `cfn-response` or for `./cfn-response`.
+            .file("cfn-response.js", include_bytes!("cfn_response.js").into())
+            .file("node_modules/cfn-response.js", include_bytes!("cfn_response.js").into())),
+        SourceOfCode::Inline(code) => Ok(Archive::default()
+            .file("index.py", code.clone().into_bytes())
+            .file("cfnresponse.py", include_bytes!("cfn_response.py").into())),
+    };
+    fs::create_dir_all(into).map_err(|error| unusable(into, &error))?;
+    files
+        .and_then(|files| files.unpack(into))
+        .map_err(|error| Error::of(Code::FileUnusable, error.to_string()))
+}
+
+/// Returns the command of a runtime. The shell's `PATH` decides where its program is, and not that of the function.
+fn program(target: &Target<'_>, runtime: &Runtime, folders: &Folders) -> Result<Command> {
+    let installed = |name: &str| on_path(name).unwrap_or_else(|| name.into());
+    match runtime {
+        Runtime::Node => {
+            let mut node = Command::new(installed("node"));
+            node.args(["--eval", include_str!("runtime.js")]);
+            Ok(node)
+        }
+        Runtime::Python(name) => {
+            let works = |program: &PathBuf| {
+                Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success())
+            };
+            let program = on_path(name).filter(works).unwrap_or_else(|| {
+                target.terminal.note(&format!("`{name}` is not installed, so `python3` runs the function"));
+                installed("python3")
+            });
+            let mut python = Command::new(program);
+            python.args(["-u", "-c", include_str!("runtime.py")]);
+            Ok(python)
+        }
+        Runtime::Provided => {
+            let programs = [&folders.task, &folders.opt].map(|folder| folder.join("bootstrap"));
+            let found = programs.into_iter().find(|program| program.is_file());
+            found.map(Command::new).ok_or_else(|| {
+                Error::of(Code::InvalidAssembly, "neither the code nor a layer has the program `bootstrap`")
+            })
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! `local`: runs code on this machine, with the values of a deployed stack if they are asked for.
+
+mod container;
+mod invoke;
+mod process;
+mod runtime_api;
+mod search_paths;
+mod target;
+mod task;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::local::{FUNCTION, Function, TASK, Task, Variable};
+use clap::{Args, Subcommand};
+
+use self::target::Target;
+use crate::config::Config;
+use crate::screen::terminal::Terminal;
+
+#[derive(Args)]
+pub struct Local {
+    #[command(subcommand)]
+    action: Action,
+    /// Uses the deployed values, and reads secrets. Without this, the command makes no calls to AWS
+    #[arg(long, global = true)]
+    from_state: bool,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Runs a command with the environment of a function or a container
+    Exec {
+        /// The construct path or the logical id of a function or a task definition
+        target: String,
+        /// The container of a task; by default its first essential one
+        #[arg(long, value_name = "NAME")]
+        container: Option<String>,
+        /// The program and its arguments
+        #[arg(last = true, required = true)]
+        command: Vec<OsString>,
+    },
+    /// Invokes the code of a function once, and prints its response
+    Invoke {
+        /// The construct path or the logical id of a function
+        target: String,
+        /// A file with the event, or `-` for the standard input; by default the event is `{}`
+        #[arg(long, value_name = "FILE")]
+        event: Option<PathBuf>,
+    },
+    /// Runs the containers of a task definition until an essential one ends
+    RunTask {
+        /// The construct path or the logical id of a task definition
+        target: String,
+    },
+}
+
+impl Local {
+    pub async fn run(&self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
+        if config.print {
+            return Err(Error::of(
+                Code::InvalidInput,
+                "`local` has no equivalent commands of the AWS CLI to print",
+            ));
+        }
+        // The standard output belongs to the code that runs.
+        let terminal = &terminal.keeping_results_apart();
+        let find = |name, types| Box::pin(Target::find(self, name, types, config, terminal));
+        match &self.action {
+            Action::Exec { target, container, command } => {
+                let target = find(target, &[FUNCTION, TASK][..]).await?;
+                let mut environment = target.environment(variables(&target, container.as_deref())?).await?;
+                let mut program = Command::new(&command[0]);
+                // The folders of a container or of Lambda must not hide the programs of this machine.
+                let own = environment.take("PATH").unwrap_or_default();
+                let folders = search_paths::of_shell("PATH").into_iter().chain(search_paths::split(&own));
+                search_paths::set(&mut program, "PATH", folders);
+                environment.apply(program.args(&command[1..]));
+                process::take_place(program)
+            }
+            Action::Invoke { target, event } => {
+                let event = invoke::read_event(event.as_deref())?;
+                invoke::run(&find(target, &[FUNCTION]).await?, event).await
+            }
+            Action::RunTask { target } => task::run(&find(target, &[TASK]).await?).await,
+        }
+    }
+}
+
+/// Returns the variables of a function, or of a container of a task.
+fn variables(target: &Target<'_>, container: Option<&str>) -> Result<Vec<Variable>> {
+    let values = target.values();
+    if values.resource.type_name() == TASK {
+        return Ok(Task::environment(&values.properties, container)?);
+    }
+    if container.is_some() {
+        return Err(Error::of(
+            Code::InvalidInput,
+            "`--container` is for a task, but the target is a function",
+        ));
+    }
+    Ok(Function::environment(&values.properties, &target.function_name()))
+}

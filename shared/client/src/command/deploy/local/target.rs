@@ -1,0 +1,273 @@
+//! The function or the task that a command is about, with its values.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::manifests::resource;
+use cdkd_core::assembly::manifests::resource::DeclaredResource;
+use cdkd_core::local::{Function, Known, Values, Variable};
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::state::ResourceState;
+use cdkd_core::value::Piece;
+use serde_json::{Map, Value};
+
+use super::Local;
+use crate::account::connect_in;
+use crate::app::App;
+use crate::app::synthesis::Runner;
+use crate::app::synthesis::cli::CliCommand;
+use crate::config::Config;
+use crate::screen::terminal::Terminal;
+
+/// The variables of the shell that choose a profile. The SDK for JavaScript prefers that to the keys in the environment.
+const PROFILE: &[&str] = &["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
+
+/// The variables of the shell that belong to its keys. The SDK for Python prefers those to a profile.
+const KEYS: &[&str] = &[
+    "AWS_ACCESS_KEY_ID",
+    "AWS_ACCOUNT_ID",
+    "AWS_CREDENTIAL_EXPIRATION",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SECURITY_TOKEN",
+    "AWS_SESSION_TOKEN",
+];
+
+pub struct Target<'t> {
+    pub app: App,
+    resource: DeclaredResource,
+    known: Known,
+    pub deployed: Option<Deployed>,
+    pub terminal: &'t Terminal,
+    profile: Option<String>,
+}
+
+/// Where `--from-state` has found the stack.
+pub struct Deployed {
+    pub client: Client,
+    pub region: Region,
+}
+
+/// Environment variables with their values. It has no `Debug`.
+#[derive(Default)]
+pub struct Environment {
+    pub open: Vec<(String, String)>,
+    /// These may not become arguments.
+    pub secret: Vec<(String, String)>,
+    /// The variables of the shell that would make the code act as somebody else.
+    hidden: Vec<&'static str>,
+    /// The profile of `--profile`. A container does not have the files with the profiles.
+    profile: Option<String>,
+}
+
+impl Environment {
+    /// Removes a variable that is no secret, and returns its value.
+    pub fn take(&mut self, name: &str) -> Option<String> {
+        let at = self.open.iter().position(|(other, _)| other == name)?;
+        Some(self.open.remove(at).1)
+    }
+
+    /// Gives the variables to a process of this machine, which also has those of the shell.
+    pub fn apply(self, command: &mut Command) {
+        for name in self.hidden {
+            command.env_remove(name);
+        }
+        command.envs(self.profile.map(|name| ("AWS_PROFILE", name)));
+        command.envs(self.open).envs(self.secret);
+    }
+}
+
+impl<'t> Target<'t> {
+    pub async fn find(
+        local: &Local,
+        name: &str,
+        types: &[&str],
+        config: &Config,
+        terminal: &'t Terminal,
+    ) -> Result<Self> {
+        let app = config.app()?;
+        if app.assembly.is_file() {
+            return Err(Error::of(
+                Code::InvalidInput,
+                "`local` needs the assembly as a folder, and not as a zip",
+            ));
+        }
+        if let Some(source) = &app.source {
+            terminal.note(&format!("synthesizing {}", source.display()));
+            let arguments = Vec::from_iter((!local.from_state).then(|| "--no-lookups".to_owned()));
+            Runner { app: &app, config, client: &|| None }.run(&CliCommand::Synth(arguments))?;
+        }
+        let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;
+        let region = resource.template().region.clone().or_else(|| config.region.clone());
+        let known = Known { region, ..Known::default() };
+        let mut target =
+            Self { app, resource, known, deployed: None, terminal, profile: config.profile.clone() };
+        if local.from_state {
+            let client = connect_in(target.known.region.as_deref(), config, terminal).await?;
+            target.read_state(client).await?;
+        }
+        if target.values().is_switched_off() {
+            let name = &target.resource.name;
+            terminal.announce(&format!("the condition of `{name}` is false, so a deploy does not create it"));
+        }
+        Ok(target)
+    }
+
+    async fn read_state(&mut self, client: Client) -> Result<()> {
+        let root = client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
+        let mut records = BTreeMap::new();
+        let mut earlier = BTreeMap::new();
+        for template in
+            self.resource.templates.iter().filter(|template| template.stack == root.stack.as_str())
+        {
+            let key = template.path.record_key(&root);
+            match client.record(&key).await {
+                Ok(record) => records.insert(template.path.clone(), record),
+                // A nested stack may be new.
+                Err(error) if error.is(Code::StackNotFound) => continue,
+                Err(error) => return Err(error),
+            };
+            let document = client.deployed_template(&key).await.ok().flatten().unwrap_or_default();
+            earlier.insert(template.path.clone(), serde_json::from_slice(&document).unwrap_or_default());
+        }
+        self.known = Known {
+            account: Some(client.account.clone()),
+            region: Some(root.region.to_string()),
+            parameters: self.deployed_parameters(&client, &root.region).await?,
+            records,
+            storage: client.asset_storage(&root.region).await?,
+        };
+        if self.state().is_none() {
+            let name = &self.resource.name;
+            self.terminal.announce(&format!("`{name}` is not deployed yet, so it has no deployed values"));
+        }
+        let edited = self.values().edited_variables(&earlier);
+        if !edited.is_empty() {
+            self.terminal.announce(&format!(
+                "these variables may have changed in the app since the last deploy, but get their deployed values: {}",
+                edited.join(", ")
+            ));
+        }
+        self.deployed = Some(Deployed { client, region: root.region });
+        Ok(())
+    }
+
+    /// Reads the parameter values of the app's stacks in a region. Those of another stack may decide which layer it exports.
+    async fn deployed_parameters(
+        &self,
+        client: &Client,
+        region: &Region,
+    ) -> Result<BTreeMap<String, Map<String, Value>>> {
+        let mut all = BTreeMap::new();
+        for template in self.resource.templates.iter().filter(|template| template.path.is_empty()) {
+            let mut names = template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
+            let is_here = template.region.as_deref().is_none_or(|own| own == region.as_str());
+            if !is_here || names.all(|name| name == "BootstrapVersion") {
+                continue;
+            }
+            match client.record(&RecordKey::parse(&template.stack, region.as_str())?).await {
+                Ok(record) => {
+                    all.extend(record.deploy().map(|deploy| (template.stack.clone(), deploy.parameters)));
+                }
+                Err(error) if error.is(Code::StackNotFound) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(all)
+    }
+
+    pub fn values(&self) -> Values<'_> {
+        Values::new(&self.resource, &self.known)
+    }
+
+    fn state(&self) -> Option<&ResourceState> {
+        let (path, logical_id) = self.resource.id.parts();
+        self.known.records.get(&path)?.view(&logical_id)
+    }
+
+    /// Returns the name of the deployed function, or else that in the template, or else its logical id.
+    pub fn function_name(&self) -> String {
+        let deployed = self.state().map(|state| state.id().to_string());
+        let name = deployed.or_else(|| Function::declared_name(&self.values().properties));
+        name.unwrap_or_else(|| self.resource.id.logical_id().to_string())
+    }
+
+    pub fn function_arn(&self) -> String {
+        let region = self.known.region.as_deref().unwrap_or("local");
+        let partition = region.parse::<Region>().map_or("aws", |region| region.partition().name);
+        let account = self.known.account.as_deref().unwrap_or("000000000000");
+        format!("arn:{partition}:lambda:{region}:{account}:function:{}", self.function_name())
+    }
+
+    /// Reads the secrets in variables, and adds the region and the caller's credentials. Names the variables that stay unset.
+    pub async fn environment(&self, variables: Vec<Variable>) -> Result<Environment> {
+        let mut environment = Environment::default();
+        let mut unresolved = Vec::new();
+        for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
+            environment.open.extend(self.known.region.clone().map(|region| (name.to_owned(), region)));
+        }
+        if self.deployed.is_some() || self.profile.is_some() {
+            environment.hidden = [PROFILE, KEYS].concat();
+        }
+        if self.deployed.is_none() {
+            environment.profile.clone_from(&self.profile);
+        }
+        if let Some(Deployed { client, .. }) = &self.deployed {
+            let keys = client.credentials().await?;
+            let keys = [
+                ("AWS_ACCESS_KEY_ID", Some(keys.access_key_id())),
+                ("AWS_SECRET_ACCESS_KEY", Some(keys.secret_access_key())),
+                ("AWS_SESSION_TOKEN", keys.session_token()),
+            ];
+            environment
+                .secret
+                .extend(keys.iter().filter_map(|(name, key)| Some(((*name).to_owned(), (*key)?.to_owned()))));
+        }
+        for (name, text) in variables {
+            match (text, &self.deployed) {
+                (Some(text), _) if text.as_plain().is_some() => {
+                    environment.open.extend(text.stored().map(|value| (name, value)));
+                }
+                (Some(text), Some(Deployed { client, region, .. })) => {
+                    let mut value = String::new();
+                    for piece in text.pieces() {
+                        match piece {
+                            Piece::Plain(plain) => value.push_str(plain),
+                            Piece::Secret(secret) => {
+                                let read = client.read_secret(secret, region).await;
+                                let of_variable = |error: Error| {
+                                    Error::new(
+                                        &error.code,
+                                        format!("`{name}` cannot be set: {}", error.message),
+                                    )
+                                };
+                                value.push_str(&read.map_err(of_variable)?);
+                            }
+                            Piece::Unknown(_) => {
+                                return Err(Error::of(
+                                    Code::InvalidState,
+                                    format!("`{name}` has no value in the stack's state"),
+                                ));
+                            }
+                        }
+                    }
+                    environment.secret.push((name, value));
+                }
+                _ => unresolved.push(name),
+            }
+        }
+        if !unresolved.is_empty() {
+            let why = if self.deployed.is_some() {
+                "they are not deployed yet"
+            } else {
+                "they need `--from-state`"
+            };
+            self.terminal.announce(&format!(
+                "these variables get no value from the stack, because {why}: {}",
+                unresolved.join(", ")
+            ));
+        }
+        Ok(environment)
+    }
+}

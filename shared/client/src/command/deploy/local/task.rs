@@ -1,0 +1,143 @@
+//! `local run-task`.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::{ExitCode, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+use cdkd_core::local::{self, Condition, Task};
+
+use super::container::{Container, Launch, prepare};
+use super::process::{INTERRUPTED, Process, Signals, exit_code};
+use super::target::Target;
+use crate::app::settings::unusable;
+
+/// The time between two questions to `docker`.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// A container of the task. It is stopped before its process is ended, so that its last words are shown.
+struct Member<'t> {
+    definition: &'t local::Container,
+    container: Container,
+    process: Option<(Process, Instant)>,
+    health_check: Option<Process>,
+}
+
+pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
+    let task = Task::new(&target.values())?;
+    for port in task.containers.iter().flat_map(|container| &container.ports).collect::<BTreeSet<_>>() {
+        if TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+        {
+            return Err(Error::of(Code::InvalidInput, format!("the port {port} of this machine is in use")));
+        }
+    }
+    let mut prepared = Vec::new();
+    for definition in &task.containers {
+        let environment = target.environment(definition.environment.clone()).await?;
+        prepared.push((definition, prepare(target, &definition.image)?, environment));
+    }
+    let signals = Signals::catch()?;
+    let volumes = crate::private::temporary_folder("cdkd-volumes-")?;
+    let mut members = Vec::new();
+    for (definition, image, environment) in prepared {
+        let entry_point = &definition.entry_point;
+        let command = &definition.command;
+        let options = options(definition, volumes.path())?;
+        let Some(container) = signals.unless_caught(Container::create(Launch {
+            image: &image,
+            entry_point,
+            command,
+            environment,
+            options,
+        }))?
+        else {
+            return Ok(INTERRUPTED.into());
+        };
+        members.push(Member { definition, container, process: None, health_check: None });
+    }
+    let ended = signals.wait_for(|| advance(target, &mut members))?;
+    Ok(ended.map_or(INTERRUPTED.into(), exit_code))
+}
+
+fn options(definition: &local::Container, volumes: &Path) -> Result<Vec<String>> {
+    let mut options: Vec<String> =
+        definition.directory.iter().map(|folder| format!("--workdir={folder}")).collect();
+    options.extend(definition.user.iter().map(|user| format!("--user={user}")));
+    if definition.is_root_read_only {
+        options.push("--read-only".to_owned());
+    }
+    for (volume, path, is_read_only) in &definition.mounts {
+        let folder = volumes.join(volume.replace(['.', '/', '\\', ':'], "_"));
+        std::fs::create_dir_all(&folder).map_err(|error| unusable(&folder, &error))?;
+        options.push(format!(
+            "--volume={}:{path}{}",
+            folder.display(),
+            if *is_read_only { ":ro" } else { "" }
+        ));
+    }
+    Ok(options)
+}
+
+/// Starts the containers whose turn it is. Returns how the first essential one has ended.
+fn advance(target: &Target<'_>, members: &mut [Member<'_>]) -> Result<Option<ExitStatus>> {
+    for at in 0..members.len() {
+        let (earlier, [member, ..]) = members.split_at_mut(at) else { continue };
+        let local::Container { name, depends_on, ports, is_essential, .. } = member.definition;
+        if let Some((process, _)) = &mut member.process {
+            if let Some(status) = process.status()
+                && *is_essential
+            {
+                target.terminal.note(&format!("`{name}` exited with {status}"));
+                return Ok(Some(status));
+            }
+            continue;
+        }
+        let mut is_due = true;
+        for (other, condition) in depends_on {
+            for other in earlier.iter_mut().filter(|earlier| earlier.definition.name == *other) {
+                is_due &= other.meets(*condition)?;
+            }
+        }
+        if is_due {
+            let ports: Vec<String> = ports.iter().map(|port| format!(", at localhost:{port}")).collect();
+            target.terminal.note(&format!("starting `{name}`{}", ports.concat()));
+            member.process = Some((member.container.start(Stdio::inherit())?, Instant::now()));
+        } else {
+            std::thread::sleep(PAUSE);
+        }
+    }
+    Ok(None)
+}
+
+impl Member<'_> {
+    /// Whether another container may start. Fails if it never may.
+    fn meets(&mut self, condition: Condition) -> Result<bool> {
+        let Some((process, since)) = &mut self.process else { return Ok(false) };
+        let local::Container { name, health_check, .. } = self.definition;
+        let failed =
+            |why: &str| Err(Error::of(Code::InvalidInput, format!("the task cannot start: `{name}` {why}")));
+        match (condition, process.status(), health_check) {
+            (Condition::Start, ended, _) => Ok(ended.is_some() || self.container.has_started()),
+            (Condition::Success, Some(status), _) if !status.success() => {
+                failed(&format!("exited with {status}"))
+            }
+            (Condition::Complete | Condition::Success, ended, _) => Ok(ended.is_some()),
+            (Condition::Healthy, None, Some(check)) => {
+                match self.health_check.as_mut().map(Process::status) {
+                    Some(Some(status)) if status.success() => Ok(true),
+                    _ if since.elapsed().as_secs() > check.seconds => failed("did not become healthy"),
+                    Some(None) => Ok(false),
+                    _ => {
+                        self.health_check = Some(self.container.exec(&check.command)?);
+                        Ok(false)
+                    }
+                }
+            }
+            (Condition::Healthy, ..) => failed("exited before it was healthy"),
+        }
+    }
+}

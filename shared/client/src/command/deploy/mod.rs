@@ -1,0 +1,300 @@
+//! The commands of the group "Deploy" in `--help`, and what only they need.
+//!
+//! Finding and synthesizing the app belongs in `app`, and drawing a run in `screen`. Start with `deploy` and `publish-assets` in this file,
+//! and then `request`.
+
+mod accounts;
+pub(super) mod approve;
+pub(super) mod cancel;
+pub(super) mod destroy;
+mod extra_stacks;
+mod file_changes;
+pub(super) mod list;
+pub(super) mod local;
+mod merge;
+mod moves;
+pub(super) mod no_echo;
+mod outputs_file;
+pub(super) mod plan;
+pub(super) mod region_runs;
+pub(super) mod request;
+pub(super) mod rollback;
+pub(super) mod saved_plans;
+mod watch;
+mod watched_files;
+
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::num::NonZero;
+use std::path::Path;
+
+use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::input::execution::StartDeploy;
+use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
+use cdkd_core::name::RecordKey;
+use cdkd_core::render::result::{AssetCounts, ResultView};
+use cdkd_core::run::rollback::before_run;
+use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
+use cdkd_core::run::steps::commit::is_warning_of_expiry;
+use clap::Args;
+
+use self::approve::{Approver, deploy, level};
+use self::plan::Plan;
+use self::request::{PlanArguments, Request, StackSelection};
+use self::watch::watch;
+use crate::app::synthesis::Standby;
+use crate::config::Config;
+use crate::screen::follow::follow;
+use crate::screen::show;
+use crate::screen::terminal::Terminal;
+
+const FORCE: &str = "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, \
+    and `cdkdctl drift --revert` undoes manual changes.";
+const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda. Unlike CDK's \
+ hotswap, it also deploys all other changes.";
+
+#[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Deploy {
+    #[command(flatten)]
+    pub planning: PlanArguments,
+    /// Deploys exactly the saved plan with this id, like executing a change set. Fails if the plan is out of date
+    #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
+    pub plan: Option<String>,
+    /// The changes that need an approval: never, any-change, broadening or destructive
+    #[arg(long, value_name = "LEVEL", value_parser = level)]
+    require_approval: Option<Approval>,
+    /// Approves all changes
+    #[arg(long, short)]
+    yes: bool,
+    /// Accepted for compatibility with the CDK CLI; cdkd never skips a stack
+    #[arg(long, short)]
+    force: bool,
+    /// Shows only what would change, as `plan` does
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Does not roll back if the deploy fails
+    #[arg(long, short = 'R')]
+    no_rollback: bool,
+    /// Rolls back on failure, overriding `cdk.json`
+    #[arg(long, conflicts_with = "no_rollback")]
+    rollback: bool,
+    /// Waits until all resources have stabilized, such as CloudFront distributions
+    #[arg(long)]
+    settled: bool,
+    /// Creates no resources of a new stack until the stacks that it depends on are deployed
+    #[arg(long)]
+    no_early_creates: bool,
+    /// How many stacks are deployed at the same time; the default and the maximum is 40
+    #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
+    stack_concurrency: Option<NonZero<u32>>,
+    /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
+    #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
+    wait_in_line: Option<u32>,
+    /// Cancels older deploys of the same stacks that are still queued
+    #[arg(long, requires = "wait_in_line")]
+    supersede: bool,
+    /// Writes the outputs of the stacks to a file, as the CDK CLI does. The file is readable only by you
+    #[arg(long, short = 'O', value_name = "FILE")]
+    outputs_file: Option<OsString>,
+    /// Deploys again whenever files of the app change, as `watch` does
+    #[arg(long)]
+    watch: bool,
+    /// Does not show the logs of Lambda functions in watch mode
+    #[arg(long)]
+    pub no_logs: bool,
+    /// Refuses changes that lose data, as `watch` does. Every deploy already updates function code directly
+    #[arg(long)]
+    hotswap: bool,
+    /// Accepted for compatibility with the CDK CLI, but not needed
+    #[arg(long)]
+    hotswap_fallback: bool,
+    /// Succeeds if the app has no stacks
+    #[arg(long)]
+    ignore_no_stacks: bool,
+    #[arg(skip)]
+    has_run: Cell<bool>,
+}
+
+impl Deploy {
+    pub fn watching(self) -> Self {
+        Self { watch: true, ..self }
+    }
+
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        if self.force {
+            terminal.note(FORCE);
+        }
+        if self.hotswap || self.hotswap_fallback {
+            terminal.note(HOTSWAP);
+        }
+        if self.watch {
+            Box::pin(watch(&self, config, terminal)).await
+        } else if self.dry_run {
+            Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(config, terminal)).await
+        } else {
+            Box::pin(self.once(&Standby::default(), None, config, terminal)).await.map(drop)
+        }
+    }
+
+    /// Deploys, and prints what became of it. Returns the client and the result of the run, if there was one.
+    /// `earlier` is the client with which this command has deployed before.
+    pub async fn once(
+        &self,
+        standby: &Standby,
+        earlier: Option<&Client>,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<Option<(Client, ResultView)>> {
+        let mut request = match self.plan.clone() {
+            Some(id) => Box::pin(self.planning.request_of_plan(id, config, terminal)).await?,
+            None => match Box::pin(self.request_of_app(standby, config, terminal)).await? {
+                Some(request) => request,
+                None => return Ok(None),
+            },
+        };
+        let mut approver = self.complete(&mut request, config);
+        approver.is_installation_proven = earlier.is_some_and(|earlier| {
+            earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
+        });
+        if self.has_run.get() {
+            // Even a run that has failed may have replaced these resources, and they may have data by now.
+            request.input.recreate.clear();
+        }
+        // Saving a file is no consent to the loss of data, and CDK's hotswap deletes nothing.
+        if (self.watch || self.hotswap) && !approver.asks(terminal) {
+            request.input.options.on_data_loss = OnDataLoss::Refuse;
+        }
+        if config.print {
+            request.input.options.require_approval = approver.demanded();
+            request.print(config, terminal);
+            return Ok(None);
+        }
+        if !self.watch {
+            Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
+        }
+        if !self.has_run.get() {
+            let may_add_producer =
+                Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
+            // Nobody has asked for the pending edits of that stack.
+            if may_add_producer && !approver.asks(terminal) {
+                request.input.options.on_data_loss = OnDataLoss::Refuse;
+            }
+        }
+
+        let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
+        if request.input.expire_in.is_some() {
+            // Whoever has asked for the expiry needs no warning of it.
+            let ResultView { notices, warnings, .. } = &mut ended.view;
+            notices.extend(warnings.extract_if(.., |warning| is_warning_of_expiry(warning)));
+        }
+        self.has_run.set(true);
+        let written = match self.outputs_file() {
+            Some(file) => outputs_file::write(file, ended.view.clone(), &request, terminal).await,
+            None => Ok(()),
+        };
+        if let Some(error) = ended.error {
+            // What became of each stack stands before the reason, which is the last thing that people see.
+            terminal.note(show::summary(&ended.view, terminal).trim_end());
+            let run = ended.result["run"]["name"].as_str().unwrap_or_default();
+            return Err(Box::pin(after_rollback(&request.client, run, error, terminal)).await);
+        }
+        terminal.print(&show::result(&ended, config.json, terminal));
+        written.map(|()| Some((request.client, ended.view)))
+    }
+
+    /// An empty name sets the file of `cdk.json` aside.
+    pub fn outputs_file(&self) -> Option<&Path> {
+        self.outputs_file.as_deref().filter(|name| !name.is_empty()).map(Path::new)
+    }
+
+    /// Returns `None` for an app without stacks, if that is to be no error.
+    async fn request_of_app(
+        &self,
+        standby: &Standby,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<Option<Request>> {
+        let app = config.app()?;
+        let before = app.synthesized_at();
+        let request = self.planning.request_with(standby, config, terminal).await;
+
+        // `cdk synth` fails for such an app, so only the assembly tells it from a broken one.
+        let is_current = app.source.is_none() || app.synthesized_at() != before;
+        if self.ignore_no_stacks
+            && is_current
+            && app.all_stacks().is_ok_and(|assembly| assembly.stacks.is_empty())
+        {
+            terminal.print(if config.json {
+                show::NO_STACKS
+            } else {
+                "the app has no stacks, so nothing is deployed"
+            });
+            return Ok(None);
+        }
+        request.map(Some)
+    }
+
+    /// Adds how the plan is carried out, and returns who approves it.
+    fn complete(&self, request: &mut Request, config: &Config) -> Approver {
+        request.no_early_creates = self.no_early_creates;
+        let options = &mut request.input.options;
+        options.rollback = !self.no_rollback;
+        options.wait = if self.settled { Wait::Settled } else { Wait::Usable };
+        options.stack_concurrency = self.stack_concurrency;
+        options.lock_timeout =
+            LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
+        // As for a destroy, a general setting for approvals does not cover the end of a stack.
+        let of_prune = self.planning.prune.then_some(Approval::Destructive);
+        let counts = |approval: &Approval| {
+            of_prune.is_none()
+                || *approval == Approval::AnyChange
+                || config.is_on_command_line("require-approval")
+        };
+        Approver {
+            approval: self.require_approval.filter(counts).or(of_prune),
+            is_agreed: self.yes,
+            is_installation_proven: false,
+        }
+    }
+}
+
+/// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
+///
+/// Only an earlier installation rolls back in a run of its own. Otherwise the error says already how the rollback has ended.
+async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Terminal) -> Error {
+    let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
+        return error;
+    };
+    if error.details.contains_key(RollbackReport::OUTCOME) {
+        return error;
+    }
+
+    terminal.note(&error.message);
+    let Ok(ended) = follow(client, execution, terminal).await else { return error };
+    terminal.note(show::summary(&ended.view, terminal).trim_end());
+    let stacks: Vec<RecordKey> = ended.view.stacks.iter().map(|stack| stack.summary.key()).collect();
+    let again = before_run(&stacks, run);
+    let hint = ended.error.map_or_else(
+        || RollbackReport::SUCCESS.to_owned(),
+        |why| format!("the rollback failed: {}; to try it again, run {again}", why.message),
+    );
+    error.hint(hint)
+}
+
+pub async fn publish_assets(selection: &StackSelection, config: &Config, terminal: &Terminal) -> Result<()> {
+    let mut input = StartDeploy::default();
+    input.options.publish_only = true;
+    let mut request = Box::pin(selection.request(input, &Standby::default(), config, terminal)).await?;
+    if config.print {
+        request.print(config, terminal);
+        return Ok(());
+    }
+    let ended = Box::pin(request.deploy(terminal)).await?.succeeded()?;
+    terminal.print(&show::result(&ended, config.json, terminal));
+    if !config.json {
+        let AssetCounts { published, skipped } = ended.view.counts;
+        terminal.print(&format!("assets: {published} published, {skipped} there already"));
+    }
+    Ok(())
+}

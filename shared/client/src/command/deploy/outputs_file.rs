@@ -1,0 +1,77 @@
+//! Writes the file of `--outputs-file`. As that of CDK, it has the values of the credentials that records and results hide.
+
+use std::path::Path;
+
+use cdkd_client::{Client, Result};
+use cdkd_core::name::RecordKey;
+use cdkd_core::render::result::ResultView;
+use cdkd_core::secrets::attribute_store::{PREFIX, is_kept};
+use cdkd_core::secrets::placeholders::lift;
+use cdkd_core::value::{MASK, Piece, Text};
+use serde_json::{Map, Value, json};
+
+use crate::deploy::request::Request;
+use crate::private;
+use crate::screen::show::outputs_of_stacks;
+use crate::screen::terminal::Terminal;
+
+pub async fn write(
+    file: &Path,
+    mut result: ResultView,
+    request: &Request,
+    terminal: &Terminal,
+) -> Result<()> {
+    for stack in &mut result.stacks {
+        let Some(outputs) = &mut stack.outputs else { continue };
+        let client = request.client_of(stack.account.as_deref())?;
+        Box::pin(reveal(outputs, &stack.summary.key(), client, terminal)).await;
+    }
+    private::write(file, &format!("{:#}\n", outputs_of_stacks(&result)))
+}
+
+async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Client, terminal: &Terminal) {
+    let is_hidden =
+        |value: &Value| value.as_str().is_some_and(|text| text.contains(MASK) || text.contains(PREFIX));
+    if !outputs.values().any(is_hidden) {
+        return;
+    }
+    // Only the record says what a mask stands for.
+    let notes = client.record(key).await.map(|record| record.output_texts());
+
+    for (name, value) in outputs.iter_mut().filter(|(_, value)| is_hidden(value)) {
+        let note = notes.as_ref().ok().and_then(|notes| notes.get(name)).map(|note| json!({ "": note }));
+        let Some(text) = lift(value, note.as_ref()).scalar_text() else { continue };
+
+        let why = match Box::pin(plaintext(&text, key, client)).await {
+            Ok(plain) if plain.contains(MASK) => notes.as_ref().map_or_else(
+                |error| error.message.clone(),
+                |_| format!("it contains `{MASK}`, so it may be a masked secret"),
+            ),
+            Ok(plain) => {
+                *value = plain.into();
+                continue;
+            }
+            Err(error) => error.message.clone(),
+        };
+        terminal.warn(&format!("the outputs file lacks the value of `{name}` of {key}: {why}"));
+    }
+}
+
+async fn plaintext(text: &Text, key: &RecordKey, client: &Client) -> Result<String> {
+    let mut plain = String::new();
+    for piece in text.pieces() {
+        match piece {
+            Piece::Plain(part) => plain.push_str(part),
+            Piece::Secret(secret) if secret.minted.is_some() => {
+                plain.push_str(&client.read_generated_secret(secret, &key.region).await?);
+            }
+            Piece::Secret(secret) if is_kept(secret) => {
+                plain.push_str(&client.read_secret(secret, &key.region).await?);
+            }
+            // CloudFormation does not resolve the dynamic references of an app in its outputs.
+            Piece::Secret(secret) => plain.push_str(&secret.token),
+            Piece::Unknown(_) => {}
+        }
+    }
+    Ok(plain)
+}

@@ -1,0 +1,131 @@
+//! `plan`, which is also called `diff`.
+
+use std::path::PathBuf;
+
+use cdkd_client::{Error, Result};
+use cdkd_core::input::options::Approval;
+use cdkd_core::render::plan::{failure_as_markdown, markdown, page, report_in, security_in};
+use cdkd_core::stack_plan::view::approval;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+
+use crate::app::relay;
+use crate::app::settings::write;
+use crate::config::Config;
+use crate::deploy::approve::level;
+use crate::deploy::request::PlanArguments;
+use crate::screen::follow::Ended;
+use crate::screen::show;
+use crate::screen::terminal::Terminal;
+
+#[derive(Args, Default)]
+pub struct Plan {
+    #[command(flatten)]
+    pub planning: PlanArguments,
+    /// Fails if there are changes
+    #[arg(long)]
+    pub fail: bool,
+    /// Fails if there are changes of this kind: never, any-change, broadening or destructive
+    #[arg(long, value_name = "LEVEL", value_parser = level, conflicts_with = "fail")]
+    pub fail_on: Option<Approval>,
+    /// Shows only changes that broaden permissions
+    #[arg(long)]
+    pub security_only: bool,
+    /// Prints the plan, or why it failed, as a comment for a pull request
+    #[arg(long, conflicts_with = "security_only")]
+    pub markdown: bool,
+    /// Also writes the plan as an HTML page
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
+    /// Writes the id of the plan to a file, for `cdkdctl deploy --plan`
+    #[arg(long, value_name = "FILE")]
+    pub id_file: Option<PathBuf>,
+}
+
+impl Plan {
+    /// Makes the plan. Returns `None` if only commands are printed.
+    async fn make(&self, config: &Config, terminal: &Terminal) -> Result<Option<Ended>> {
+        let mut request = Box::pin(self.planning.request(config, terminal)).await?;
+        request.input.options.dry_run = true;
+        request.input.options.fail = self.fail && !self.security_only;
+        if config.print {
+            request.print(config, terminal);
+            return Ok(None);
+        }
+        Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
+        Box::pin(request.plan(terminal)).await.map(Some)
+    }
+
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        if self.markdown && config.json {
+            return Err(Error::of(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
+                .hint("leave one of them out"));
+        }
+        // With `--ci`, the progress would end up in the comment.
+        let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
+        let explain = |error: &Error| {
+            if self.markdown {
+                terminal.print(&failure_as_markdown(&relay::with_compiler_errors(error)));
+            }
+        };
+        let Some(ended) = self.make(config, terminal).await.inspect_err(explain)? else { return Ok(()) };
+        let shown = ended.shown();
+        let remarks = ended.remarks(terminal);
+        match &ended.error {
+            Some(error) if shown.is_empty() => explain(error),
+            // The plan of a run that fails because of changes is in its documents all the same.
+            _ => {
+                if self.markdown {
+                    terminal.print(&markdown(shown, remarks));
+                } else if !config.json {
+                    let text = if self.security_only {
+                        security_in(shown, terminal.width())
+                    } else if config.quiet {
+                        only_changes(&ended, terminal)
+                    } else {
+                        ended.plan_text(terminal)
+                    };
+                    if !text.is_empty() {
+                        terminal.print(&show::colored_plan(&text, terminal));
+                    }
+                }
+                if let Some(file) = &self.html {
+                    write(file, &page(shown, remarks))?;
+                }
+            }
+        }
+        if config.json {
+            terminal.print(&format!("{:#}", ended.result));
+        }
+        if let Some(file) = self.id_file
+            && !shown.is_empty()
+        {
+            let has_none = || {
+                Error::of(Code::InvalidInput, "the installed version of cdkd cannot save plans")
+                    .hint(format!("upgrade the installation with {}", NextCommand::upgrade()))
+            };
+            write(&file, &format!("{}\n", ended.plan_id().ok_or_else(has_none)?))?;
+        }
+        let fail_on = self.fail_on.or((self.fail && self.security_only).then_some(Approval::Broadening));
+        let reason = approval::reason(shown, fail_on.unwrap_or_default());
+        if let Some(refusal) = ended.succeeded()?.refusals().into_iter().next() {
+            return Err(refusal.into());
+        }
+        reason.map_or(Ok(()), |reason| {
+            Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}")))
+        })
+    }
+}
+
+/// Leaves out the stacks without changes, as `cdk diff --quiet` does.
+fn only_changes(ended: &Ended, terminal: &Terminal) -> String {
+    let changed: Vec<_> = ended.shown().iter().filter(|plan| plan.changes).cloned().collect();
+    if changed.len() == ended.shown().len() {
+        return ended.plan_text(terminal);
+    }
+    if changed.is_empty() {
+        String::new()
+    } else {
+        report_in(&changed, ended.remarks(terminal), terminal.width())
+    }
+}

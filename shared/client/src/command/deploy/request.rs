@@ -1,0 +1,623 @@
+//! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into an upload and the input of a run.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::thread;
+use std::time::Instant;
+
+use cdkd_client::{Assembly, Client, Error, Machine, Result, sign_in_may_prompt};
+use cdkd_core::address::StackPath;
+use cdkd_core::assembly;
+use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
+use cdkd_core::assembly::manifests::findings::Findings;
+use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun, Accounts};
+use cdkd_core::assembly::stacks::bundling::{Documents, chosen};
+use cdkd_core::assembly::stacks::select::Exporters;
+use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
+use cdkd_core::input::expiry::Expiry;
+use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use crate::account::{announce, connect, sign_in, sign_in_beside_app};
+use crate::app::App;
+use crate::app::assembly_lock;
+use crate::app::assembly_lock::AssemblyLock;
+use crate::app::patterns;
+use crate::app::synthesis::{Runner, Standby, Synthesis, unbundled};
+use crate::assignment;
+use crate::config::Config;
+use crate::deploy::accounts::{Installations, check_input};
+use crate::deploy::list::{OfApp, top_level};
+use crate::deploy::moves;
+use crate::deploy::no_echo::GivenParameters;
+use crate::screen::follow::{Ended, follow};
+use crate::screen::terminal::Terminal;
+use crate::screen::{print, show};
+
+/// Where those upload who may only plan. A deploy takes an upload from there only by the id of its plan.
+const ONLY_PLANS: &str = "plans/";
+
+/// The stacks of a run, and where their assets go.
+#[derive(Args, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct StackSelection {
+    #[command(flatten)]
+    pub of: OfApp,
+    /// Selects all stacks that are not in a stage, as the CDK CLI does
+    #[arg(long)]
+    pub all: bool,
+    /// Selects only the named stacks, without their dependencies
+    #[arg(long, short)]
+    pub exclusively: bool,
+    /// Fails if the app has a warning for one of these stacks
+    #[arg(long)]
+    strict: bool,
+    /// Keeps assets in the bucket and repository created by `cdk bootstrap`
+    #[arg(long)]
+    use_cdk_bootstrap_assets: bool,
+}
+
+/// Everything that decides a plan.
+#[derive(Args, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct PlanArguments {
+    #[command(flatten)]
+    pub selection: StackSelection,
+    /// A value for a CloudFormation parameter, for one stack or for all
+    #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
+    parameters: Vec<(String, String)>,
+    /// Uses the defaults for parameters without a value, instead of the values of the last deploy
+    #[arg(long)]
+    no_previous_parameters: bool,
+    /// A tag for all stacks. These replace the tags of the stacks in the app
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = tag)]
+    tags: Vec<(String, String)>,
+    /// An SNS topic that is notified when the run ends
+    #[arg(long, value_name = "ARN")]
+    notification_arns: Vec<String>,
+    /// Takes over an existing resource instead of creating it. The id is what `Ref` returns
+    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
+    existing: Vec<(String, String)>,
+    /// Imports an existing resource instead of creating it, if the app gives it a fixed name and a `Retain` policy
+    #[arg(long)]
+    import_existing_resources: bool,
+    /// Moves resources whose logical id or stack changed, instead of replacing them: `auto` for all identical resources, or a
+    /// mapping file of `cdk refactor`
+    #[arg(long, value_name = "auto | FILE")]
+    moves: Vec<String>,
+    /// Replaces a resource even if it has not changed
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    recreate: Vec<String>,
+    /// Like `--recreate`, and the whole deploy uses the Cloud Control API instead of direct service calls
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    recreate_via_cc_api: Vec<String>,
+    /// The same as `--recreate`, which calls the service directly where cdkd can
+    #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "recreate_via_cc_api")]
+    recreate_via_sdk_provider: Vec<String>,
+    /// Refuses to delete stateful resources, or to replace them with empty ones
+    #[arg(long)]
+    refuse_data_loss: bool,
+    /// Allows data loss for this resource, and refuses it for all others
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    allow_data_loss: Vec<String>,
+    /// Does not fall back to CloudFormation for exports and outputs that no cdkd stack has
+    #[arg(long)]
+    no_cfn_fallback: bool,
+    /// Also deploys the stacks that import or read a changed value, even stacks of other apps
+    #[arg(long)]
+    update_consumers: bool,
+    /// Keeps exports that you removed from the app, and their resources, as long as other stacks import them
+    #[arg(long)]
+    retire_exports: bool,
+    /// The name of the app to which the stacks belong; defaults to `appName` in `cdk.json`
+    #[arg(long, value_name = "NAME")]
+    app_name: Option<String>,
+    /// Destroys stacks that you removed from the app, but only in the stages that are being deployed
+    #[arg(long)]
+    pub prune: bool,
+    /// Destroys new stacks automatically after a time such as `3d` or `12h`. For stacks that already expire, extends the time;
+    /// `never` removes the expiry
+    #[arg(long, value_name = "TIME", value_parser = expiry)]
+    expire_in: Option<String>,
+    /// A CloudWatch alarm that rolls the deploy back. The stacks keep their alarms for later deploys; `none` removes them
+    #[arg(long, value_name = "ARN", value_delimiter = ',')]
+    rollback_trigger_alarm_arns: Vec<String>,
+    /// How many minutes the alarms are monitored after the stacks are deployed
+    #[arg(long, value_name = "MINUTES", requires = "rollback_trigger_alarm_arns", value_parser = clap::value_parser!(u32).range(..=180))]
+    monitoring_time_minutes: Option<u32>,
+    /// The IAM path of cdkd's roles in other accounts (their parameter `RolePath`)
+    #[arg(long, value_name = "PATH", value_parser = role_path)]
+    role_path: Option<String>,
+}
+
+fn expiry(text: &str) -> std::result::Result<String, String> {
+    Expiry::parse(text)
+        .map(|_| text.to_owned())
+        .map_err(|_| "write a time such as `3d`, `12h` or `30m`, or `never`".to_owned())
+}
+
+fn role_path(text: &str) -> std::result::Result<String, String> {
+    let is_path = text.starts_with('/') && text.ends_with('/');
+    is_path
+        .then(|| text.to_owned())
+        .ok_or_else(|| "write it between slashes, such as `/platform/`".to_owned())
+}
+
+/// An empty text is no tag, but takes the place of those in `cdk.json`.
+fn tag(text: &str) -> std::result::Result<(String, String), String> {
+    if text.is_empty() { Ok(Default::default()) } else { assignment(text) }
+}
+
+pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
+    let (name, value) = assignment(text)?;
+    Ok((if name.contains(':') { name } else { format!("{ALL_STACKS}:{name}") }, value))
+}
+
+pub fn of_stack(text: &str) -> std::result::Result<(String, String), String> {
+    let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
+    read.ok_or_else(|| {
+        "write the stack, the logical id and the id, such as `WebApp:Files=my-bucket`".to_owned()
+    })
+}
+
+pub fn by_name(values: &[(String, String)]) -> Map<String, Value> {
+    values.iter().map(|(name, value)| (name.clone(), json!(value))).collect()
+}
+
+/// A run that is ready to start.
+pub struct Request {
+    pub client: Client,
+    pub input: StartDeploy,
+    /// See [`DeployRequest::no_early_creates`].
+    pub no_early_creates: bool,
+    /// See [`DeployRequest::import_existing_resources`].
+    imports_existing: bool,
+    /// There is none if the input names a plan.
+    pub app: Option<App>,
+    /// What still has to be uploaded.
+    upload: Option<Upload>,
+    /// Keeps other commands from synthesizing into the assembly until it is uploaded.
+    lock: Option<AssemblyLock>,
+    /// The clients of all accounts, unless only the account of `client` is concerned.
+    installations: Option<Installations>,
+    /// The stacks that each of these accounts has to plan.
+    runs: Vec<AccountRun>,
+}
+
+pub enum Upload {
+    Folder(Assembly),
+    Zip(Vec<u8>),
+}
+
+impl Upload {
+    /// Uploads the app, and returns its address.
+    pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
+        terminal.status("uploading the cloud assembly");
+        let meter = terminal.meter();
+        let below = async |prefix: &str| match self {
+            Self::Folder(assembly) => client.upload_below(prefix, assembly, &meter).await,
+            Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &meter).await,
+        };
+        let address = match below("").await {
+            Err(error) if only_plans && error.is(Code::AccessDenied) => below(ONLY_PLANS).await?,
+            other => other?,
+        };
+        terminal.detail(&format!("the assembly is {address}"));
+        Ok(address)
+    }
+}
+
+impl StackSelection {
+    /// Synthesizes and reads the app, and completes an input with it.
+    pub async fn request(
+        &self,
+        mut input: StartDeploy,
+        standby: &Standby,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<Request> {
+        let app = config.app()?;
+        assembly_lock::remove_stale(&app.assembly);
+
+        // The sign-in runs beside the app, unless both might ask a question at the same time.
+        let signed_in = OnceLock::new();
+        if app.source.is_none() || sign_in_may_prompt() {
+            let client = sign_in(config.region.as_deref(), config).await;
+            signed_in.get_or_init(|| client);
+        }
+        let synthesis = Synthesis {
+            runner: Runner { app: &app, config, client: &|| signed_in.wait().clone().ok() },
+            all: self.all,
+            exclusively: self.exclusively,
+            standby,
+            terminal,
+            lock: Cell::default(),
+        };
+
+        let began = Instant::now();
+        let (bundled, commit) = thread::scope(|scope| {
+            scope.spawn(|| signed_in.get_or_init(|| sign_in_beside_app(config)));
+            let commit = scope.spawn(|| app.commit());
+            (synthesis.begin(), commit.join().unwrap_or_default())
+        });
+        let bundled = bundled?;
+        let first_run = began.elapsed();
+
+        let zip = app.zip()?;
+        let client = signed_in.wait().clone()?;
+        announce(&client, config, terminal);
+
+        if !input.options.publish_only {
+            input.commit = commit;
+        }
+        input.stacks = self.stacks(&app, zip.as_deref(), &client, terminal)?;
+        input.region.clone_from(&config.region);
+        input.options.exclusively = self.exclusively;
+
+        let began = Instant::now();
+        let selected = selection(&input, &client)?;
+        if app.source.is_none() && zip.is_none() {
+            unbundled::refuse(&app, &selected)?;
+        }
+        let manifests = synthesis.complete(bundled, &selected)?;
+        synthesis.report(first_run + began.elapsed());
+        if self.strict {
+            app.inspect(zip.as_deref(), |assembly, documents| {
+                refuse_warnings(assembly, &selected, documents)
+            })??;
+        }
+
+        let upload = match zip {
+            Some(zip) => Upload::Zip(zip),
+            None => Upload::Folder(Assembly::open_for(&app.assembly, manifests.as_ref(), &terminal.meter())?),
+        };
+        input.options.use_cdk_bootstrap_assets =
+            (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
+        let lock = synthesis.lock.take();
+        Ok(Request { app: Some(app), upload: Some(upload), lock, ..Request::new(client, input) })
+    }
+
+    /// Returns the names for the input of the run.
+    fn stacks(
+        &self,
+        app: &App,
+        zip: Option<&[u8]>,
+        client: &Client,
+        terminal: &Terminal,
+    ) -> Result<Vec<String>> {
+        let names = app.inspect(zip, |assembly, _| {
+            let words =
+                if self.all { top_level(app, assembly, client, terminal)? } else { app.stacks.clone() };
+            patterns::for_input(assembly, &words, &client.account)
+        });
+        match names {
+            // The run says what is wrong with an assembly.
+            Err(_) if !self.all => Ok(app.stacks.clone()),
+            names => names?,
+        }
+    }
+}
+
+fn refuse_warnings(
+    assembly: &assembly::manifests::tree::Assembly,
+    request: &assembly::Request,
+    documents: Documents<'_>,
+) -> Result<()> {
+    let stacks: Vec<_> = patterns::at(assembly, &chosen(assembly, request, documents)).collect();
+    let Some(warning) = Findings::of(&stacks, documents).warnings.into_iter().next() else { return Ok(()) };
+
+    Err(Error::of(
+        Code::SynthesisFailed,
+        format!("the app has warnings, which `--strict` refuses: {warning}"),
+    )
+    .hint("correct or acknowledge them in the app"))
+}
+
+impl PlanArguments {
+    pub async fn request(&self, config: &Config, terminal: &Terminal) -> Result<Request> {
+        self.request_with(&Standby::default(), config, terminal).await
+    }
+
+    /// Does the same as [`Self::request`], with a synthesis that may have been started already.
+    pub async fn request_with(
+        &self,
+        standby: &Standby,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<Request> {
+        let mut input = StartDeploy {
+            adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
+            parameters: by_name(&self.parameters),
+            move_resources: moves::read(&self.moves)?,
+            recreate: [&self.recreate[..], &self.recreate_via_cc_api, &self.recreate_via_sdk_provider]
+                .concat(),
+            allow_data_loss: self.allow_data_loss.clone(),
+            stack_tags: self.tags.iter().filter(|(key, _)| !key.is_empty()).cloned().collect(),
+            notification_arns: self.notification_arns.clone(),
+            prune: self.prune,
+            expire_in: self.expire_in.clone(),
+            rollback_triggers: self.rollback_triggers()?,
+            ..StartDeploy::default()
+        };
+        input.options.previous_parameters = !self.no_previous_parameters;
+        input.options.service_calls = self.recreate_via_cc_api.is_empty();
+        input.options.cfn_fallback = !self.no_cfn_fallback;
+        if self.update_consumers {
+            input.options.on_export_change = OnExportChange::Follow;
+        }
+        if self.retire_exports {
+            input.options.on_export_removal = OnExportRemoval::Retire;
+        }
+        input.options.on_data_loss = self.on_data_loss();
+        let mut request = Box::pin(self.selection.request(input, standby, config, terminal)).await?;
+        request.imports_existing = self.import_existing_resources;
+        if let Some(app) = &request.app {
+            GivenParameters(&self.parameters).check_app(app, request.zip())?;
+            request.input.app_name =
+                self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
+        }
+        Ok(request)
+    }
+
+    fn rollback_triggers(&self) -> Result<Option<RollbackTriggers>> {
+        let given = &self.rollback_trigger_alarm_arns;
+        let triggers = RollbackTriggers {
+            alarm_arns: if *given == ["none"] { Vec::new() } else { given.clone() },
+            monitoring_time_minutes: self.monitoring_time_minutes.unwrap_or(0),
+        };
+        triggers.check()?;
+        Ok((!given.is_empty()).then_some(triggers))
+    }
+
+    /// Extends a request to the other accounts that its stacks or its plan concern, and makes sure that all can be reached.
+    pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
+        let found = match &request.input.plan_id {
+            Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
+                accounts: plans.into_iter().map(|plan| plan.account).collect(),
+                runs: Ok(Vec::new()),
+                are_required: true,
+            }),
+            None => request.accounts()?,
+        };
+        let Some(Accounts { accounts, runs, are_required }) = found else { return Ok(()) };
+        let role_path = self.role_path.as_deref().unwrap_or("/");
+        match Installations::connect(&request.client, &accounts, role_path, request.input.options.dry_run)
+            .await?
+        {
+            // If no other account trusts this one, each is probably deployed by a command of its own.
+            (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
+                terminal
+                    .announce(&format!("Stacks of other accounts are left out, because {}.", error.message));
+            }
+            (_, Some(error)) => return Err(error),
+            (reached, None) => {
+                let runs = runs?;
+                check_input(&runs, &request.input)?;
+                request.installations = Some(reached);
+                request.runs = runs;
+            }
+        }
+        Ok(())
+    }
+
+    const fn on_data_loss(&self) -> OnDataLoss {
+        if self.refuse_data_loss { OnDataLoss::Refuse } else { OnDataLoss::Allow }
+    }
+
+    /// Returns the request for a plan that was made earlier.
+    pub async fn request_of_plan(&self, id: String, config: &Config, terminal: &Terminal) -> Result<Request> {
+        let mut input = StartDeploy {
+            plan_id: Some(id),
+            allow_data_loss: self.allow_data_loss.clone(),
+            ..StartDeploy::default()
+        };
+        input.options.on_data_loss = self.on_data_loss();
+        let allowed = Self {
+            refuse_data_loss: self.refuse_data_loss,
+            allow_data_loss: self.allow_data_loss.clone(),
+            role_path: self.role_path.clone(),
+            ..Self::default()
+        };
+        let names_app =
+            ["app", "context", "output", "region"].iter().any(|flag| config.is_on_command_line(flag));
+        if *self != allowed || names_app {
+            let message = "a saved plan already defines its app, stacks and parameters, so you cannot specify them with `--plan`";
+            return Err(Error::of(Code::InvalidInput, message).hint(format!(
+                "pass these arguments to {}, and deploy the id that it prints",
+                NextCommand::plan()
+            )));
+        }
+        let client = connect(config, terminal).await?;
+        Ok(Request::new(client, input))
+    }
+}
+
+/// Returns what an input says about the stacks that it selects.
+pub fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
+    Ok(assembly::Request {
+        stacks: input.stacks.clone(),
+        exclusively: input.options.exclusively,
+        region: input.region.as_deref().map_or_else(|| Ok(client.region.clone()), str::parse)?,
+        account: client.account.parse()?,
+        parameters: StackValues::read("parameters", &input.parameters)?,
+        publish_only: input.options.publish_only,
+        exporters: Exporters::NONE,
+    })
+}
+
+impl Request {
+    /// Creates a request without an app, in the name of the caller.
+    pub fn new(client: Client, mut input: StartDeploy) -> Self {
+        show::person(&client.caller).clone_into(&mut input.started_by);
+        Self {
+            client,
+            input,
+            no_early_creates: false,
+            imports_existing: false,
+            app: None,
+            upload: None,
+            lock: None,
+            installations: None,
+            runs: Vec::new(),
+        }
+    }
+
+    fn accounts(&self) -> Result<Option<Accounts>> {
+        let Some(app) = &self.app else { return Ok(None) };
+        let request = selection(&self.input, &self.client)?;
+        Ok(app.accounts(self.zip(), &request))
+    }
+
+    /// Returns the content of the assembly, if it is a zip that is not uploaded yet.
+    pub fn zip(&self) -> Option<&[u8]> {
+        match &self.upload {
+            Some(Upload::Zip(zip)) => Some(zip),
+            _ => None,
+        }
+    }
+
+    /// Returns the types of the resources in a stack of the app and in its nested stacks, by their ids.
+    pub fn resource_types(&self, stack: &str) -> Result<BTreeMap<String, String>> {
+        let mut types = BTreeMap::new();
+        let Some(app) = &self.app else { return Ok(types) };
+        let request = assembly::Request {
+            stacks: vec![stack.to_owned()],
+            exclusively: true,
+            ..selection(&self.input, &self.client)?
+        };
+
+        for stack in app.select(request)?.stacks {
+            let nested = stack.nested.iter().map(|(path, nested)| (path, &nested.template));
+            for (path, template) in nested.chain([(StackPath::root(), &stack.template)]) {
+                let template: Value = serde_json::from_slice(template).unwrap_or_default();
+                for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+                    types.insert(path.join(logical_id).into(), show::plain(&resource["Type"]));
+                }
+            }
+        }
+        Ok(types)
+    }
+
+    /// Returns the client of an account that the request concerns. `None` stands for that of the caller.
+    pub fn client_of(&self, account: Option<&str>) -> Result<&Client> {
+        match self.installations.as_ref().zip(account) {
+            Some((installations, account)) => installations.client(&account.parse()?),
+            None => Ok(&self.client),
+        }
+    }
+
+    pub const fn has_other_accounts(&self) -> bool {
+        self.installations.is_some()
+    }
+
+    /// Prints the commands of AWS that upload the app and start the run.
+    pub fn print(mut self, config: &Config, terminal: &Terminal) {
+        if let (Some(upload), Some(app)) = (&self.upload, &self.app) {
+            let assembly = print::quoted(&app.assembly.to_string_lossy());
+            let (file, address) = match upload {
+                Upload::Zip(zip) => (assembly, self.client.address_of_zip(zip)),
+                Upload::Folder(folder) => {
+                    // `zip` would add to an archive that exists, so each app gets a folder of its own.
+                    print::command(config, terminal, "archive=$(mktemp -d)/app.zip");
+                    print::command(config, terminal, &format!(r#"(cd {assembly} && zip -qr "$archive" .)"#));
+                    (r#""$archive""#.to_owned(), self.client.address_of(folder))
+                }
+            };
+            print::command(config, terminal, &format!("aws s3 cp {file} {address}"));
+            self.input.assembly = Some(address);
+        }
+        print::start(config, terminal, &self.client, Machine::Deploy, &json!(self.whole_input()));
+    }
+
+    pub const fn waits_in_line(&self) -> bool {
+        self.input.options.lock_timeout.lock_wait_seconds > 0
+    }
+
+    pub fn whole_input(&self) -> DeployRequest {
+        DeployRequest { no_early_creates: self.no_early_creates, ..self.planned_input() }
+    }
+
+    /// Returns the input without the fields that only a deploy reads.
+    fn planned_input(&self) -> DeployRequest {
+        // A saved plan has the field already.
+        let import_existing_resources = self.imports_existing && self.input.plan_id.is_none();
+        DeployRequest { import_existing_resources, ..self.input.clone().into() }
+    }
+
+    /// Uploads the app, unless that is done.
+    pub async fn upload(&mut self, terminal: &Terminal) -> Result<()> {
+        let Some(upload) = self.upload.take() else { return Ok(()) };
+        self.input.assembly = Some(upload.send(&self.client, self.input.options.dry_run, terminal).await?);
+        drop(self.lock.take());
+        Ok(())
+    }
+
+    pub async fn plan(&mut self, terminal: &Terminal) -> Result<Ended> {
+        if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
+            return Box::pin(installations.plan(&self.runs, &self.planned_input(), upload, terminal)).await;
+        }
+        Box::pin(self.upload(terminal)).await?;
+        follow(&self.client, &self.client.start_whole_plan(self.planned_input()).await?, terminal).await
+    }
+
+    pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
+        if let Some(installations) = &self.installations {
+            let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {
+                let message = "no account has a stack with resources to deploy";
+                return Err(Error::of(Code::StackNotFound, message));
+            };
+            return Box::pin(installations.deploy(&plans, &self.whole_input(), terminal)).await;
+        }
+        Box::pin(self.upload(terminal)).await?;
+        follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.whole_input())).await?, terminal)
+            .await
+    }
+
+    /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) with further guards.
+    pub async fn deploy_guarded(&mut self, mut input: DeployRequest, terminal: &Terminal) -> Result<Ended> {
+        let mut ended = if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
+            Box::pin(installations.deploy_guarded(&self.runs, &input, upload, terminal)).await?
+        } else {
+            Box::pin(self.upload(terminal)).await?;
+            input.start.assembly.clone_from(&self.input.assembly);
+            let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
+            follow(&self.client, &execution, terminal).await?
+        };
+
+        // An earlier installation warns of these fields, which the user has not written.
+        let is_about_field = |warning: &str| {
+            ["unknown field `keepOwners`", "unknown field `stopToAsk`"]
+                .iter()
+                .any(|words| warning.contains(words))
+        };
+        ended.view.warnings.retain(|warning| !is_about_field(warning));
+        if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
+            warnings.retain(|warning| !warning.as_str().is_some_and(is_about_field));
+        }
+        Ok(ended)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_parameter_is_for_one_stack_or_for_all() {
+        let table = [
+            ("WebApp:Stage=prod", Some(("WebApp:Stage", "prod"))),
+            ("WebApp:Url=https://a?b=c", Some(("WebApp:Url", "https://a?b=c"))),
+            ("WebApp:Empty=", Some(("WebApp:Empty", ""))),
+            ("Url=https://a", Some(("*:Url", "https://a"))),
+            ("WebApp:Stage", None),
+        ];
+        for (text, expected) in table {
+            let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            assert_eq!(parameter(text).ok(), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! `rollback`.
+
+use std::path::Path;
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::abridged;
+use cdkd_core::revision::log::BEFORE;
+use cdkd_core::run::rollback::PREVIOUS;
+use cdkd_core::run::rollback::request::WiderRollback;
+use cdkd_core::run::rollback::target::NamedStacks;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+
+use crate::account::connect;
+use crate::app::folder::is_app;
+use crate::app::settings::Settings;
+use crate::config::Config;
+use crate::deploy::approve::{Approver, deploy, level};
+use crate::deploy::no_echo::GivenParameters;
+use crate::deploy::request::{Request, by_name, of_stack, parameter};
+use crate::deploy::{moves, region_runs};
+use crate::deployed::Deployed;
+use crate::screen::show;
+use crate::screen::terminal::Terminal;
+
+#[derive(Args, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Rollback {
+    /// The names or construct paths of stacks, or patterns; defaults to all stacks of the deploy
+    pub stacks: Vec<String>,
+    /// The run or the commit to roll back to; append `~1` for the state just before it. By default, the last deploy is rolled
+    /// back
+    #[arg(long, value_name = "RUN | COMMIT")]
+    to: Option<String>,
+    /// The app whose last deploy is rolled back; defaults to `appName` in `cdk.json`, then to the app in this folder. Without an
+    /// app, your own last deploy is rolled back
+    #[arg(long, value_name = "NAME")]
+    app_name: Option<String>,
+    /// A value for a parameter, overriding the value of the earlier deploy
+    #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
+    parameters: Vec<(String, String)>,
+    /// Imports a resource that was removed from its stack but retained in AWS. The id is what `Ref` returns
+    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
+    existing: Vec<(String, String)>,
+    /// Moves further resources instead of replacing them, besides reversing earlier moves: `auto` for all identical resources, or
+    /// a mapping file
+    #[arg(long, value_name = "auto | FILE")]
+    moves: Vec<String>,
+    /// Shows only what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// The changes that need an approval: never, any-change, broadening or destructive; defaults to any-change at a terminal, and
+    /// to destructive without one
+    #[arg(long, value_name = "LEVEL", value_parser = level)]
+    require_approval: Option<Approval>,
+    /// Approves all changes
+    #[arg(long, short)]
+    yes: bool,
+    /// Refuses to delete stateful resources, or to replace them with empty ones
+    #[arg(long)]
+    refuse_data_loss: bool,
+    /// Allows data loss for this resource, and refuses it for all others
+    #[arg(long, value_name = "PATH | LOGICAL_ID")]
+    allow_data_loss: Vec<String>,
+    /// Also deploys the stacks that import or read a changed value, even stacks of other apps
+    #[arg(long)]
+    update_consumers: bool,
+    /// Keeps exports that the earlier deploy did not have, and their resources, as long as other stacks import them
+    #[arg(long)]
+    retire_exports: bool,
+    /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
+    #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
+    wait_in_line: Option<u32>,
+    /// The CDK command line tool takes this for all stacks of the app, which is the default here.
+    #[arg(long, hide = true)]
+    all: bool,
+}
+
+impl Rollback {
+    /// Rolls these stacks back to how they were before a run. It asks only about what it deletes.
+    pub async fn before_run(
+        client: &Client,
+        stacks: &[RecordKey],
+        run: &str,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        let rollback = Self {
+            to: Some(format!("{run}{BEFORE}")),
+            require_approval: Some(Approval::Destructive),
+            ..Self::default()
+        };
+        let input = rollback.input(region_runs::NamedStacks::of(stacks))?;
+        Box::pin(rollback.go_back(Request::new(client.clone(), input), config, terminal)).await
+    }
+
+    fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
+        let of_settings = || Settings::of(Path::new("."))?.app_name();
+        let mut input = StartDeploy {
+            rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
+            app_name: self.app_name.clone().map_or_else(of_settings, |name| Ok(Some(name)))?,
+            stacks: named.stacks,
+            region: named.region,
+            parameters: by_name(&self.parameters),
+            adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
+            move_resources: moves::read(&self.moves)?,
+            allow_data_loss: self.allow_data_loss.clone(),
+            ..StartDeploy::default()
+        };
+        let options = &mut input.options;
+        options.dry_run = self.dry_run;
+        options.lock_timeout.lock_wait_seconds = self.wait_in_line.unwrap_or(0);
+        if self.refuse_data_loss {
+            options.on_data_loss = OnDataLoss::Refuse;
+        }
+        if self.update_consumers {
+            options.on_export_change = OnExportChange::Follow;
+        }
+        if self.retire_exports {
+            options.on_export_removal = OnExportRemoval::Retire;
+        }
+        Ok(input)
+    }
+
+    /// Returns the deploy that is meant in the folder of an app whose name does not say enough. Only its stacks tell which deploys are its own.
+    async fn target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
+        let Deployed { client, config, terminal } = deployed;
+        let assembly = match deployed.app()? {
+            Ok((_, assembly)) => assembly,
+            Err(error) => {
+                let last = config.app()?.all_stacks().map_err(|_| error)?;
+                terminal.warn("the app failed to synthesize, so the stacks from its last synthesis are used");
+                last
+            }
+        };
+
+        let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+        if keys.is_empty() {
+            return Err(Error::of(Code::StackNotFound, "the app has no stacks in this account and region"));
+        }
+        let named = region_runs::NamedStacks::of(keys.keys());
+        let stacks = NamedStacks {
+            patterns: named.stacks,
+            region: named.region.as_deref().map(str::parse).transpose()?,
+        };
+
+        let Some(given) = &self.to else { return client.before_last_deploy(stacks).await };
+        let rollback_to = client.resolve_commit(given, &stacks).await?;
+        if client.stacks_of_deploy(&rollback_to).await?.iter().any(|key| stacks.have(key)) {
+            return Ok(rollback_to);
+        }
+
+        let message = format!("`{given}` is not a deploy of the app in this folder");
+        Err(Error::of(Code::CannotRollBack, message)
+            .hint("run the command in the folder of its own app, or name the stacks"))
+    }
+
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let deployed = Deployed { client: &client, config, terminal };
+
+        let mut input = self.input(deployed.names().await?)?;
+        let has_app = self.app_name.is_none() && is_app(Path::new(".")) || config.names_app();
+        // One name may stand for the same app in several regions, or with several contexts.
+        let has_other_region = config.region.is_some() && config.only_region().is_none();
+        let needs_stacks = input.app_name.is_none() || has_other_region || config.names_app();
+        if needs_stacks && self.stacks.is_empty() && has_app {
+            input.rollback_to = Some(self.target_of_app(deployed).await?);
+        } else if self.stacks.is_empty() {
+            input.region.clone_from(&config.region);
+            if let Some(name) = &input.app_name
+                && has_app
+                && self.to.is_none()
+            {
+                Box::pin(check_last_deploy_is_of_app(name, deployed)).await?;
+            }
+        }
+
+        GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
+        let request = Request::new(client.clone(), input.clone());
+        match Box::pin(self.go_back(request, config, terminal)).await {
+            Err(error) => Err(Box::pin(with_other_rollback(error, &client, &input)).await),
+            done => done,
+        }
+    }
+
+    async fn go_back(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
+        let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
+        let approver = Approver {
+            approval: self.require_approval.or(Some(default)),
+            is_agreed: self.yes,
+            is_installation_proven: false,
+        };
+        if config.print {
+            request.input.options.require_approval = approver.demanded();
+            request.print(config, terminal);
+            return Ok(());
+        }
+        if self.dry_run {
+            let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
+            let text = if config.json {
+                format!("{:#}", planned.result)
+            } else {
+                show::colored_plan(&planned.plan_text(terminal), terminal)
+            };
+            terminal.print(&text);
+            return planned.refusals().into_iter().next().map_or(Ok(()), |refusal| Err(refusal.into()));
+        }
+        let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
+        if let Some(error) = ended.error {
+            terminal.note(show::summary(&ended.view, terminal).trim_end());
+            return Err(error);
+        }
+        terminal.print(&show::result(&ended, config.json, terminal));
+        Ok(())
+    }
+}
+
+/// Refuses to undo the last deploy under a name if it has no stack of the app. A variable may have turned the app into a preview.
+async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Result<()> {
+    let Deployed { client, config, .. } = deployed;
+    // A rollback has to work without the source code.
+    let Ok((_, assembly)) = deployed.app()? else { return Ok(()) };
+    let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+
+    let region = config.region.as_deref().map(str::parse).transpose()?;
+    let last = client.before_last_deploy_of_app(name, NamedStacks { patterns: Vec::new(), region }).await?;
+    if client.stacks_of_deploy(&last).await?.iter().any(|key| keys.contains_key(key)) {
+        return Ok(());
+    }
+
+    let message = format!("the last deploy of `{name}` includes no stack of the app in this folder");
+    Err(Error::of(Code::CannotRollBack, message)
+        .hint(format!("name the stacks, or add `--app-name {name}` to undo that deploy")))
+}
+
+/// Says how to go on if the earlier version of a stack does not fit the other stacks. The usual hints of these errors are about changing the app.
+async fn with_other_rollback(error: Error, client: &Client, input: &StartDeploy) -> Error {
+    let codes =
+        [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound];
+    let has_consumers = error.is(Code::StackHasActiveImportsError);
+    if !has_consumers && !codes.into_iter().any(|code| error.is(code)) {
+        return error;
+    }
+
+    if let Some(wider) = wider_rollback(client, input).await
+        && stacks_in_the_way(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
+    {
+        let added: Vec<String> = wider.added.iter().map(|key| key.stack.to_string()).collect();
+        return error.hint(format!(
+            "this rollback leaves out {}, which changed too; to roll the stacks back together, run {}",
+            abridged(&added, 5, ", "),
+            wider.command
+        ));
+    }
+    if has_consumers {
+        return error;
+    }
+    error.hint(format!(
+        "to roll back to another deploy, find its run with {}, and add `--to RUN`",
+        NextCommand::history([])
+    ))
+}
+
+async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRollback> {
+    if input.stacks.is_empty() {
+        return None;
+    }
+    let region = input.region.as_deref().and_then(|region| region.parse().ok());
+    let named = NamedStacks { patterns: input.stacks.clone(), region };
+
+    // The error of the rollback matters more than a failure to improve its hint.
+    client.wider_rollback(input.rollback_to.as_deref()?, named).await.ok()?
+}
+
+/// Returns the root stacks that an error blames: the one that lacks an output, or those that import what would be removed.
+fn stacks_in_the_way(error: &Error) -> impl Iterator<Item = &str> {
+    let details = &error.details;
+    let producer = details.get("stack").filter(|_| details.contains_key("output"));
+    let consumers =
+        details.get("consumers").into_iter().flat_map(show::items).map(|consumer| &consumer["stack"]);
+
+    producer.into_iter().chain(consumers).filter_map(|name| name.as_str()?.split('~').next())
+}

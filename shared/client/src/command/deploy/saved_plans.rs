@@ -1,0 +1,95 @@
+//! Keeps the rule `SavedPlanStacks` from the side of the command.
+//!
+//! The installation takes the id of any saved plan as an approval. So the command names an id only if a person has seen and confirmed
+//! that plan, or if the caller has given the id.
+
+use cdkd_client::Error;
+use cdkd_core::references::abridged;
+use cdkd_core::stack_plan::view::StackView;
+use cdkd_core::{Code, NextCommand};
+
+use crate::screen::follow::Ended;
+use crate::screen::terminal::Terminal;
+
+/// What the notice of an earlier installation says, whose views lack `needsSavedPlan`.
+const NOTICE: &str = "only by a saved plan";
+/// How many stacks a reason names.
+const NAMED: usize = 10;
+
+/// Returns the sentence that says which stacks of a plan need a saved one, if any does.
+pub fn reason(planned: &Ended) -> Option<String> {
+    let is_concerned =
+        |plan: &&StackView| plan.needs_saved_plan && (plan.changes || !plan.resources.is_empty());
+    let concerned = planned.shown().iter().filter(is_concerned);
+    let stacks: Vec<String> = concerned.map(|plan| format!("{} ({})", plan.stack, plan.region)).collect();
+    if stacks.is_empty() {
+        return planned.view.notices.iter().find(|notice| is_notice(notice)).cloned();
+    }
+    Some(format!("this installation changes {} {NOTICE}", abridged(&stacks, NAMED, ", ")))
+}
+
+/// Whether a notice says that the installation needs a saved plan.
+pub fn is_notice(notice: &str) -> bool {
+    notice.contains(NOTICE)
+}
+
+/// Whether a run was refused because it had no saved plan. Such a run has changed nothing.
+pub fn is_demanded_by(error: &Error) -> bool {
+    error.is(Code::RefusedByRule) && error.details.get("rule").is_some_and(|rule| rule == "savedPlan")
+}
+
+/// Whether a person can confirm a plan. `--yes` says that nobody is to be asked, and agrees to no plan in particular.
+pub fn can_be_confirmed(is_agreed: bool, terminal: &Terminal) -> bool {
+    terminal.can_ask() && !is_agreed
+}
+
+/// Returns the error for a plan that was printed, and that nobody has confirmed. `command` carries it out once it has the id.
+pub fn refusal(reason: &str, command: NextCommand, plan_id: Option<&str>) -> Error {
+    let command = command.with_plan(plan_id.unwrap_or("ID"));
+    let mut error = cdkd_core::Error::new(Code::RefusedByRule, reason)
+        .hint(format!("read the plan above, and run {command}"))
+        .detail("rule", "savedPlan");
+    if let Some(id) = plan_id {
+        error = error.detail("planId", id);
+    }
+    error.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn reason_of(result: Value) -> Option<String> {
+        reason(&Ended::new(result, None, None))
+    }
+
+    #[test]
+    fn only_a_stack_that_may_change_needs_a_saved_plan() {
+        let plan = |stack: &str, changes: bool, resources: Value| json!({ "stack": stack, "region": "eu-west-1", "changes": changes, "resources": resources, "needsSavedPlan": true });
+        let unchanged = plan("Net", false, json!([]));
+        let checked = plan("Api", false, json!([{ "id": "Function", "operation": "check" }]));
+        let free = json!({ "stack": "Dev", "changes": true });
+        assert_eq!(reason_of(json!({ "shown": [unchanged, free] })), None);
+        assert_eq!(
+            reason_of(json!({ "shown": [unchanged, plan("Data", true, json!([])), checked] })).unwrap(),
+            "this installation changes Data (eu-west-1), Api (eu-west-1) only by a saved plan"
+        );
+    }
+
+    #[test]
+    fn an_earlier_installation_says_it_in_a_notice() {
+        let notice = "account 123456789012: this installation changes Prod (eu-west-1) only by a saved plan";
+        let result = json!({ "shown": [{ "stack": "Prod", "changes": true }], "notices": ["other", notice] });
+        assert_eq!(reason_of(result).unwrap(), notice);
+    }
+
+    #[test]
+    fn the_refusal_has_the_command() {
+        let error = refusal("why", NextCommand::deploy(), Some("4f1c"));
+        assert!(
+            is_demanded_by(&error) && error.hint.as_ref().unwrap().contains("`cdkdctl deploy --plan 4f1c`")
+        );
+    }
+}

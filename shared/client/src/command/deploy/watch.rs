@@ -1,0 +1,130 @@
+//! `watch` deploys an app whenever its files change, and shows the logs of its functions in between.
+
+use std::time::{Duration, SystemTime};
+
+use cdkd_client::{Client, Error, FunctionLogs, Result};
+use cdkd_core::Code;
+use cdkd_core::render::result::ResultView;
+
+use crate::app::synthesis::{Runner, Standby};
+use crate::config::Config;
+use crate::deploy::Deploy;
+use crate::deploy::file_changes::FileChanges;
+use crate::deploy::watched_files::WatchedFiles;
+use crate::screen::follow::now;
+use crate::screen::interrupt::Interrupts;
+use crate::screen::terminal::{Color, Terminal};
+
+/// The time between two polls of the logs.
+const LOGS: Duration = Duration::from_secs(2);
+
+/// Runs until Ctrl-C or an error ends it. One deploy runs at a time, and the next one has everything that was saved meanwhile.
+pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Result<()> {
+    let app = config.app()?;
+    if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || config.print {
+        let message = "`watch` needs an app with a `cdk.json`, and cannot be used with `--plan`, `--dry-run` or `--print`";
+        return Err(Error::of(Code::InvalidInput, message));
+    }
+    let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(deploy.outputs_file()).collect();
+    let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
+    let mut logs = Logs { functions: FunctionLogs::since(now().as_millis()), client: None, failure: None };
+    let standby = Standby::default();
+    let mut earlier = None;
+    loop {
+        let mut to_follow = None;
+        match Box::pin(deploy.once(&standby, earlier.as_ref(), config, terminal)).await {
+            Ok(Some((client, result))) => {
+                earlier = Some(client.clone());
+                to_follow = (!deploy.no_logs).then_some((client, result));
+            }
+            Ok(None) => {}
+            Err(error) if error.is(Code::StillRunning) => return Err(error),
+            Err(error) => terminal.show_error(&error),
+        }
+
+        let idle_since = SystemTime::now();
+        terminal.clear();
+        terminal.announce(&format!("watching {} files; Ctrl-C ends it", changes.count()));
+        let interrupts = Interrupts::catch();
+        // The settings are read again, because the user may have changed the command of the app.
+        if let Ok(app) = config.app() {
+            standby.prepare(&Runner { app: &app, config, client: &|| earlier.clone() });
+        }
+        let waiting = async {
+            // The functions are looked up while the next synthesis is being prepared.
+            if let Some((client, result)) = to_follow {
+                logs.add(client, &result, terminal).await;
+            }
+            next_change(&mut changes, idle_since, &mut logs, terminal).await
+        };
+        tokio::select! {
+            file = Box::pin(waiting) => terminal.announce(&format!("{} has changed", file?)),
+            () = interrupts.pressed() => {
+                // This ends the prepared synthesis, and removes its folder.
+                drop(standby);
+                interrupts.end_command();
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Waits until files have changed and stay as they are, and shows the logs until then.
+async fn next_change(
+    changes: &mut FileChanges,
+    idle_since: SystemTime,
+    logs: &mut Logs,
+    terminal: &Terminal,
+) -> Result<String> {
+    loop {
+        match tokio::time::timeout(LOGS, changes.next(idle_since)).await {
+            Ok(file) => return file,
+            Err(_) => logs.show(terminal).await,
+        }
+    }
+}
+
+/// Logs that cannot be read do not end the command.
+struct Logs {
+    functions: FunctionLogs,
+    client: Option<Client>,
+    /// The code of the last failure, so that one which lasts is shown once.
+    failure: Option<String>,
+}
+
+impl Logs {
+    async fn add(&mut self, client: Client, result: &ResultView, terminal: &Terminal) {
+        for key in result.stacks.iter().map(|stack| stack.summary.key()) {
+            match client.resources(&key).await {
+                Ok(resources) => {
+                    for resource in &resources {
+                        self.functions.add(resource, resource.name());
+                    }
+                }
+                // A stack without resources has no record.
+                Err(error) if error.is(Code::StackNotFound) => {}
+                Err(error) => self.show_failure(error, terminal),
+            }
+        }
+        self.client = Some(client);
+    }
+
+    async fn show(&mut self, terminal: &Terminal) {
+        let Some(client) = &self.client else { return };
+        let print = |function: &str, message: &str| {
+            let function = terminal.paint_result(Color::Gray, function);
+            for line in message.lines() {
+                terminal.print(&format!("{function}  {}", line.replace('\t', " ")));
+            }
+        };
+        if let Err(error) = self.functions.read(client, now().as_millis(), print).await {
+            self.show_failure(error, terminal);
+        }
+    }
+
+    fn show_failure(&mut self, error: Error, terminal: &Terminal) {
+        if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
+            terminal.show_error(&error.hint("logs may be missing; `--no-logs` turns them off"));
+        }
+    }
+}

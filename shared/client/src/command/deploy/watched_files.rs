@@ -1,0 +1,261 @@
+//! Finds the files of an app that `watch` looks at, as the key `watch` of `cdk.json` says.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Component, Path, PathBuf, absolute};
+use std::time::SystemTime;
+
+use cdkd_client::Result;
+use flate2::CrcReader;
+use globset::{GlobBuilder, GlobMatcher};
+use serde::Deserialize;
+
+use crate::app::settings::{Settings, unusable};
+
+/// Hidden files, dependencies, and what tools write while they synthesize.
+const ALWAYS_EXCLUDED: [&str; 4] = ["**/.*", "**/node_modules", "**/__pycache__", "cdk.context.json"];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Setting {
+    include: Option<Patterns>,
+    exclude: Option<Patterns>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Patterns {
+    One(String),
+    Several(Vec<String>),
+}
+
+fn list(patterns: Option<Patterns>) -> Vec<String> {
+    match patterns {
+        None => Vec::new(),
+        Some(Patterns::One(pattern)) => vec![pattern],
+        Some(Patterns::Several(patterns)) => patterns,
+    }
+}
+
+/// A pattern, split where its wildcards begin.
+#[derive(Debug)]
+struct Pattern {
+    base: PathBuf,
+    /// What a path has to match below `base`. Without wildcards, `base` itself is meant.
+    glob: Option<GlobMatcher>,
+}
+
+impl Pattern {
+    fn parse(text: &str, app: &Path) -> Result<Self> {
+        let refusal = |why: &str| unusable(app, &format!("`watch` has the pattern `{text}`: {why}"));
+        if text.starts_with('!') || ["!(", "@(", "+(", "*(", "?("].iter().any(|group| text.contains(group)) {
+            return Err(refusal("write alternatives as `{a,b}`, and list the files to ignore in `exclude`"));
+        }
+
+        let Some(wildcard) = text.find(['*', '?', '{', '[']) else {
+            return Ok(Self { base: normalized(&app.join(text)), glob: None });
+        };
+        let (base, rest) = text.split_at(text[..wildcard].rfind('/').map_or(0, |slash| slash + 1));
+        let glob = GlobBuilder::new(rest.trim_end_matches('/'))
+            .literal_separator(true)
+            .empty_alternates(true)
+            .build();
+        let glob = glob.map_err(|error| refusal(&error.kind().to_string()))?;
+
+        Ok(Self { base: normalized(&app.join(base)), glob: Some(glob.compile_matcher()) })
+    }
+
+    /// An exclusion that begins with `**/` also applies outside of the app.
+    fn parse_exclusion(text: &str, app: &Path) -> Result<Self> {
+        let pattern = Self::parse(text, app)?;
+        let Some(root) = app.ancestors().last() else { return Ok(pattern) };
+
+        // Folders above the app must not match, so this holds only if the rest of the pattern is one name.
+        let is_name =
+            text.strip_prefix("**/").is_some_and(|rest| !rest.trim_end_matches("/**").contains('/'));
+        if is_name { Self::parse(text.trim_end_matches("/**"), root) } else { Ok(pattern) }
+    }
+
+    fn matches(&self, path: &Path) -> bool {
+        match &self.glob {
+            Some(glob) => path
+                .strip_prefix(&self.base)
+                .is_ok_and(|below| below != Path::new("") && glob.is_match(below)),
+            None => path == self.base,
+        }
+    }
+}
+
+/// Resolves `..` without asking the file system, because the path may not exist yet.
+fn normalized(path: &Path) -> PathBuf {
+    let mut normalized = PathBuf::new();
+    for component in path.components() {
+        if component == Component::ParentDir {
+            normalized.pop();
+        } else {
+            normalized.push(component);
+        }
+    }
+    normalized
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileState {
+    pub modified: Option<SystemTime>,
+    size: u64,
+    checksum: u32,
+}
+
+impl FileState {
+    /// Reads the content only if the file has been written since the `earlier` look.
+    fn read(path: &Path, earlier: Option<&Self>) -> Option<Self> {
+        let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
+        let modified = metadata.modified().ok();
+        if let Some(earlier) =
+            earlier.filter(|earlier| earlier.modified == modified && earlier.size == metadata.len())
+        {
+            return Some(*earlier);
+        }
+
+        let mut content = CrcReader::new(fs::File::open(path).ok()?);
+        let size = std::io::copy(&mut content, &mut std::io::sink()).ok()?;
+        Some(Self { modified, size, checksum: content.crc().sum() })
+    }
+
+    pub const fn content(&self) -> (u64, u32) {
+        (self.size, self.checksum)
+    }
+}
+
+/// The watched files at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    pub files: BTreeMap<PathBuf, FileState>,
+    /// The folders in which such a file may change or appear.
+    pub folders: BTreeSet<PathBuf>,
+}
+
+#[derive(Debug)]
+pub struct WatchedFiles {
+    pub app: PathBuf,
+    include: Vec<Pattern>,
+    exclude: Vec<Pattern>,
+}
+
+impl WatchedFiles {
+    /// `written` are the files and folders that a deploy writes. They would start the next one.
+    pub fn new(settings: &Settings, written: &[&Path]) -> Result<Self> {
+        let form = "an object with the patterns `include` and `exclude`";
+        let setting: Setting = settings.get("watch", form)?.unwrap_or_default();
+        let full = |path: &Path| {
+            absolute(path).map(|path| normalized(&path)).map_err(|error| unusable(path, &error))
+        };
+        let app = full(&settings.folder)?;
+
+        let mut include = Vec::new();
+        for text in list(setting.include) {
+            include.push(Pattern::parse(&text, &app)?);
+        }
+        if include.is_empty() {
+            include.push(Pattern { base: app.clone(), glob: None });
+        }
+
+        let mut exclude = Vec::new();
+        for text in list(setting.exclude).iter().map(String::as_str).chain(ALWAYS_EXCLUDED) {
+            exclude.push(Pattern::parse_exclusion(text, &app)?);
+        }
+        for path in written {
+            exclude.push(Pattern { base: full(path)?, glob: None });
+        }
+
+        Ok(Self { app, include, exclude })
+    }
+
+    /// Looks at all files. One that vanishes meanwhile is left out.
+    pub fn snapshot(&self, earlier: &Snapshot) -> Snapshot {
+        let mut snapshot = Snapshot::default();
+        for pattern in &self.include {
+            self.add_matches(pattern, earlier, &mut snapshot);
+        }
+        snapshot
+    }
+
+    fn add_matches(&self, pattern: &Pattern, earlier: &Snapshot, snapshot: &mut Snapshot) {
+        let base = &pattern.base;
+        if base.ancestors().take_while(|path| !self.app.starts_with(path)).any(|path| self.is_excluded(path))
+        {
+            return;
+        }
+        // The base may be a file, or be created later.
+        snapshot.folders.extend(base.ancestors().find(|path| path.is_dir()).map(Path::to_owned));
+
+        let mut paths = vec![(base.clone(), false)];
+        while let Some((path, is_in_match)) = paths.pop() {
+            let is_included = is_in_match || pattern.matches(&path);
+            let is_link = path.is_symlink();
+
+            // Links to folders are followed only where the pattern names them, because they may form a circle.
+            if path.is_dir() && (!is_link || path == *base) {
+                let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
+                paths.extend(
+                    entries.filter(|entry| !self.is_excluded(entry)).map(|entry| (entry, is_included)),
+                );
+                snapshot.folders.insert(path);
+            } else if is_included && let Some(state) = FileState::read(&path, earlier.files.get(&path)) {
+                if is_link && let Ok(target) = path.canonicalize() {
+                    snapshot.folders.extend(target.parent().map(Path::to_owned));
+                }
+                snapshot.files.insert(path, state);
+            }
+        }
+    }
+
+    fn is_excluded(&self, path: &Path) -> bool {
+        self.exclude.iter().any(|pattern| pattern.matches(path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::app::settings::write;
+
+    fn watched(setting: &Value) -> Result<String> {
+        let root = tempfile::tempdir().unwrap();
+        let app = root.path().join("app");
+        for file in "app.ts app.js lib/a/b.ts lib/a/b.js test/t.ts cdk.out/x out.json .git/HEAD lib/.b.ts.swp lib/node_modules/m/i.ts ../shared/s.ts ../shared/s.js ../shared/node_modules/n.ts".split(' ') {
+            write(&app.join(file), "").unwrap();
+        }
+        write(&app.join("cdk.json"), &json!({ "watch": setting }).to_string()).unwrap();
+        let written = [app.join("cdk.out"), app.join("./out.json")];
+        let files = WatchedFiles::new(&Settings::of(&app)?, &[&written[0], &written[1]])?;
+        let name = |path: PathBuf| {
+            path.strip_prefix(&app).or(path.strip_prefix(&root)).unwrap().display().to_string()
+        };
+        Ok(files.snapshot(&Snapshot::default()).files.into_keys().map(name).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn the_setting_chooses_the_files() {
+        let table = [
+            (json!({}), "app.js app.ts cdk.json lib/a/b.js lib/a/b.ts test/t.ts"),
+            (json!({ "include": ["**"], "exclude": ["cdk*.json", "**/*.js", "test"] }), "app.ts lib/a/b.ts"),
+            (json!({ "include": "./lib/", "//": "CDK ignores other keys" }), "lib/a/b.js lib/a/b.ts"),
+            (json!({ "include": "lib/**/a/*.ts" }), "lib/a/b.ts"),
+            (json!({ "include": "lib/**/*.{ts,js}" }), "lib/a/b.js lib/a/b.ts"),
+            (json!({ "include": ["app.[t]s", "../shared/**"], "exclude": "**/*.js" }), "app.ts shared/s.ts"),
+            (
+                json!({ "include": ["app.ts", "lib/a", "later/**"], "exclude": ["lib", "**/app/**"] }),
+                "app.ts",
+            ),
+        ];
+        for (setting, files) in table {
+            assert_eq!(watched(&setting).unwrap(), files, "{setting}");
+        }
+        for wrong in [json!({ "include": "*.{ts,js" }), json!({ "include": "*.+(ts|js)" }), json!("lib")] {
+            assert_eq!(watched(&wrong).unwrap_err().code, "FileUnusable", "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! `history`.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{DeployedResource, EntryStatus, Error, FormerDeploy, HistoryItem, Result};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::history::Entry;
+use cdkd_core::text::one_line;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use futures::{StreamExt as _, stream};
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::screen::terminal::{Terminal, date, table};
+use crate::screen::{print, show};
+
+/// How many changes of an entry are named, and how many characters of a commit are shown.
+const NAMED: usize = 3;
+const COMMIT: usize = 8;
+
+const COLUMNS: [&str; 7] = ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "action"];
+
+#[derive(Args)]
+pub struct History {
+    /// The names or construct paths of stacks, or patterns; defaults to all
+    pub stacks: Vec<String>,
+    /// How many entries to list
+    #[arg(long, short = 'n', default_value_t = 20)]
+    number: usize,
+}
+
+impl History {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        if config.print {
+            print::command(
+                config,
+                terminal,
+                "aws s3 ls s3://STATE-BUCKET/cdkd-templates/STATE-PREFIX/STACK/REGION/history/",
+            );
+            return Ok(());
+        }
+
+        let filter = Deployed { client: &client, config, terminal }.filter().await?;
+        let is_wanted = |key: &RecordKey| filter.has(key);
+        let items = client.history(is_wanted, self.number).await?;
+        if items.is_empty() && !filter.words().is_empty() && self.number > 0 {
+            let former = client.former_deploys(is_wanted, self.number).await?;
+            if !former.is_empty() {
+                terminal.note("The stack is not deployed any more. These are its earlier deploys.");
+                terminal.print(&describe_former(&former, config.json));
+                return Ok(());
+            }
+
+            let message = format!("no stack `{}` has a history", filter.words().join("` or `"));
+            return Err(Error::of(Code::StackNotFound, message)
+                .hint(format!("{} lists all stacks", NextCommand::status())));
+        }
+        if config.json {
+            terminal.print(&format!("{:#}", items.iter().map(as_json).collect::<Value>()));
+        } else if items.is_empty() {
+            terminal.note("no stack has a history yet");
+        } else {
+            let head = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
+            // An entry has only logical ids. The resources that are still deployed have their construct paths.
+            let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
+            let found: Vec<_> =
+                stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
+            let deployed: Vec<DeployedResource> = found.into_iter().flatten().flatten().collect();
+            let rows = items.iter().map(|item| row(item, &deployed, config.verbose));
+            terminal.print(&table(&[head].into_iter().chain(rows).collect::<Vec<_>>()));
+        }
+        Ok(())
+    }
+}
+
+fn describe_former(deploys: &[FormerDeploy], is_json: bool) -> String {
+    if is_json {
+        let as_json = |FormerDeploy { stack, run, at, kind, app, claims, .. }: &FormerDeploy| {
+            json!({
+                "stack": stack.stack, "region": stack.region, "time": at.as_secs(), "run": run, "action": kind,
+                "state": "removed", "app": app, "claims": claims, "changes": [], "moves": [],
+            })
+        };
+        return format!("{:#}", deploys.iter().map(as_json).collect::<Value>());
+    }
+
+    let rows = deploys.iter().map(|FormerDeploy { stack, run, at, kind, claims, .. }| {
+        vec![
+            date(*at),
+            show::short(run).to_owned(),
+            stack.stack.to_string(),
+            stack.region.to_string(),
+            one_line(&claims.started_by).into(),
+            one_line(&claims.commit).chars().take(COMMIT).collect(),
+            kind.to_string(),
+        ]
+    });
+    table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>())
+}
+
+fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {
+    json!({
+        "stack": stack.stack, "region": stack.region, "time": key.at / 1000, "run": key.run, "execution": entry.execution,
+        "action": key.occasion, "revision": entry.revision, "state": status, "app": entry.app, "claims": entry.claims,
+        "changes": entry.changes, "moves": entry.moves,
+    })
+}
+
+fn row(
+    HistoryItem { stack, key, entry, fate: status }: &HistoryItem,
+    deployed: &[DeployedResource],
+    is_verbose: bool,
+) -> Vec<String> {
+    let name_of = |logical_id: &str| {
+        let found =
+            deployed.iter().find(|resource| resource.stack == *stack && resource.logical_id == logical_id);
+        one_line(found.map_or(logical_id, DeployedResource::name)).into_owned()
+    };
+    let status = match status {
+        EntryStatus::Current => ", current",
+        EntryStatus::Earlier => "",
+        EntryStatus::Unpublished => ", not finished",
+    };
+    vec![
+        date(key.time()),
+        show::short(&key.run).to_owned(),
+        stack.stack.to_string(),
+        stack.region.to_string(),
+        one_line(&entry.claims.started_by).into(),
+        one_line(&entry.claims.commit).chars().take(COMMIT).collect(),
+        format!("{}{status}", key.occasion),
+        changes(entry, name_of, if is_verbose { usize::MAX } else { NAMED }),
+    ]
+}
+
+fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, most: usize) -> String {
+    let moves = entry.moves.iter().map(|moved| format!("move {} to {}", moved.from, moved.to));
+    let steps = entry
+        .changes
+        .iter()
+        .map(|change| format!("{} {}", show::plain(&json!(change.operation)), name_of(&change.logical_id)));
+    let mut all: Vec<String> = moves.chain(steps).collect();
+    let more = all.split_off(most.min(all.len())).len();
+    all.extend((more > 0).then(|| format!("and {more} more")));
+    if all.is_empty() { "no resource".to_owned() } else { all.join(", ") }
+}

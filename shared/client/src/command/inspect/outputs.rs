@@ -1,0 +1,179 @@
+//! `outputs`.
+
+use std::collections::BTreeMap;
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::name::Region;
+use cdkd_core::secrets::attribute_store::{is_kept_on_suspicion, pieces};
+use clap::Args;
+use serde_json::{Map, Value};
+
+use crate::account::connect;
+use crate::app::patterns::is_pattern;
+use crate::config::Config;
+use crate::deploy::region_runs::NamedStacks;
+use crate::deployed::Deployed;
+use crate::screen::print;
+use crate::screen::show::{output_lines, plain};
+use crate::screen::terminal::Terminal;
+
+/// The variables on which a shell, or every program that it starts, relies. Those that end with `_` are prefixes.
+const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HISTCMD HOME HOSTNAME IFS LANG LC_ LD_ LINENO LOGNAME MAILCHECK MAILPATH \
+    NODE_OPTIONS NODE_PATH OLDPWD OPTIND PAGER PATH PPID PROMPT_COMMAND PS0 PS1 PS2 PS4 PWD RANDOM SECONDS SHELL SHELLOPTS SRANDOM TERM \
+    TMPDIR TZ UID USER ZDOTDIR";
+
+#[derive(Args)]
+pub struct Outputs {
+    /// The name of a stack, or a construct path or a pattern
+    pub stack: String,
+    /// Prints the outputs as shell variables: `eval "$(cdkdctl outputs WebApp --env)"`
+    #[arg(long)]
+    env: bool,
+    /// A prefix for the names of these variables
+    #[arg(long, requires = "env", default_value = "", hide_default_value = true)]
+    prefix: String,
+}
+
+impl Outputs {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let NamedStacks { stacks, region } =
+            Deployed { client: &client, config, terminal }.find_to_read().await?;
+        let mut outputs = Map::new();
+        for stack in &stacks {
+            if config.print {
+                let region = region.as_deref().unwrap_or(client.region.as_str());
+                let record = format!("s3://STATE-BUCKET/STATE-PREFIX/{stack}/{region}/state.json");
+                print::command(config, terminal, &format!("aws s3 cp {record} - | jq .outputs"));
+                continue;
+            }
+            let key = client.find_stack(stack, region.as_deref()).await?;
+            // The form of the result must not depend on how many stacks a pattern finds.
+            let before = if is_pattern(&self.stack) { format!("{stack}.") } else { String::new() };
+            let mut own = client.record(&key).await?.outputs_of_template();
+            reveal(own.values_mut(), &key.region, &client, terminal).await;
+            outputs.extend(own.into_iter().map(|(name, value)| (format!("{before}{name}"), value)));
+        }
+        let lines = match (config.json && !config.print, self.env) {
+            (true, _) => vec![format!("{:#}", Value::Object(outputs))],
+            (false, true) => exports(&outputs, &self.prefix)?,
+            (false, false) => output_lines(outputs.iter(), terminal).collect(),
+        };
+        for line in lines {
+            terminal.print(&line);
+        }
+        Ok(())
+    }
+}
+
+/// Reads the attributes in some outputs that are hidden only because an adoption could not tell whether they are secrets.
+async fn reveal(
+    outputs: impl Iterator<Item = &mut Value>,
+    region: &Region,
+    client: &Client,
+    terminal: &Terminal,
+) {
+    for output in outputs {
+        let Value::String(text) = output else { continue };
+        for secret in pieces(text).secrets().filter(|secret| is_kept_on_suspicion(secret)) {
+            match Box::pin(client.read_secret(secret, region)).await {
+                Ok(plain) => *text = text.replace(&secret.token, &plain),
+                Err(error) => terminal.warn(&format!(
+                    "an output shows a secret reference instead of its value: {}",
+                    error.message
+                )),
+            }
+        }
+    }
+}
+
+/// Returns the commands that set a variable for each output. Refuses all of them if one would do harm.
+fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
+    let mut taken = BTreeMap::new();
+    let mut lines = Vec::new();
+    for (output, value) in outputs {
+        let name = format!("{prefix}{}", variable(output));
+        let refused = |why: &str, hint: &str| {
+            Err(Error::of(Code::InvalidInput, format!("the output `{output}` would be `{name}`, {why}"))
+                .hint(hint))
+        };
+        let is_reserved =
+            |reserved: &str| name == reserved || reserved.ends_with('_') && name.starts_with(reserved);
+        if name.starts_with(|first: char| first.is_ascii_digit())
+            || name.contains(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        {
+            return refused(
+                "which is not a valid variable name",
+                "add a prefix of letters, such as `--prefix APP_`",
+            );
+        }
+        if RESERVED.split_whitespace().any(is_reserved) {
+            return refused("which the shell itself uses", "add a prefix, such as `--prefix APP_`");
+        }
+        if let Some(other) = taken.insert(name.clone(), output) {
+            return refused(&format!("and so would `{other}`"), "rename one of them, or use `--json`");
+        }
+        lines.push(format!("export {name}={}", print::quoted(&plain(value))));
+    }
+    Ok(lines)
+}
+
+/// Returns the name of the variable for an output, such as `API_URL` for `ApiUrl`.
+fn variable(output: &str) -> String {
+    let letters: Vec<char> = output.chars().collect();
+    let mut name = String::new();
+    for (position, letter) in letters.iter().enumerate() {
+        let before = position.checked_sub(1).and_then(|before| letters.get(before));
+        let after = letters.get(position + 1);
+        let begins_word = letter.is_ascii_uppercase()
+            && before.is_some_and(|before| {
+                !before.is_ascii_uppercase() || after.is_some_and(char::is_ascii_lowercase)
+            });
+        if begins_word && !name.ends_with('_') {
+            name.push('_');
+        }
+        name.push(if letter.is_ascii_alphanumeric() { letter.to_ascii_uppercase() } else { '_' });
+    }
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outputs_become_variables() {
+        let table = [
+            ("ApiUrl", "API_URL"),
+            ("HTTPSUrl", "HTTPS_URL"),
+            ("Bucket2Name", "BUCKET2_NAME"),
+            ("already_there", "ALREADY_THERE"),
+            ("Api_Url", "API_URL"),
+            ("ARN", "ARN"),
+        ];
+        for (output, expected) in table {
+            assert_eq!(variable(output), expected);
+        }
+    }
+
+    #[test]
+    fn no_variable_does_harm() {
+        let lines = |names: &[&str], prefix: &str| {
+            exports(&names.iter().map(|&name| (name.to_owned(), "a\x1b'b".into())).collect(), prefix)
+        };
+        for (names, why) in [
+            (&["Path"][..], "the shell itself uses"),
+            (&["Home"], "the shell itself uses"),
+            (&["LdPreload"], "the shell itself uses"),
+            (&["2fa"], "not a valid variable name"),
+            (&["ApiUrl", "APIUrl"], "so would"),
+        ] {
+            assert!(lines(names, "").unwrap_err().message.contains(why), "{names:?}");
+        }
+        assert_eq!(
+            lines(&["Path", "2fa"], "APP_").unwrap(),
+            ["APP_PATH", "APP_2FA"].map(|name| format!(r#"export {name}='a'"$(printf '\033')"''\''b'"#))
+        );
+    }
+}

@@ -1,0 +1,110 @@
+//! `resources`.
+
+use cdkd_client::{DeployedResource, Error, Result};
+use cdkd_core::name::StackName;
+use cdkd_core::text::one_line;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::app::patterns::is_pattern;
+use crate::config::Config;
+use crate::deploy::region_runs::NamedStacks;
+use crate::deployed::{Deployed, resources_of};
+use crate::screen::print;
+use crate::screen::terminal::{Color, Terminal};
+
+#[derive(Args)]
+pub struct Resources {
+    /// The name or the construct path of a stack, a pattern, or the physical id or the ARN of a resource in any stack
+    #[arg(value_name = "STACK | ID | ARN")]
+    pub name: String,
+}
+
+impl Resources {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let Self { name } = self;
+        if config.print {
+            print::command(
+                config,
+                terminal,
+                "aws s3 cp s3://STATE-BUCKET/STATE-PREFIX/STACK/REGION/state.json - | jq .resources",
+            );
+            return Ok(());
+        }
+        let client = connect(config, terminal).await?;
+        let deployed = Deployed { client: &client, config, terminal };
+        let region = config.only_region();
+
+        let of_stack = async {
+            // An ARN may have a wildcard too.
+            if is_pattern(&name) && !name.contains(':') {
+                let mut resources = Vec::new();
+                for key in deployed.matching_keys().await? {
+                    resources.extend(client.resources(&key).await?);
+                }
+                return Ok(resources);
+            }
+            name.parse::<StackName>().map_err(|_| Error::of(Code::StackNotFound, ""))?;
+            let (stack, region) = deployed.name().await?;
+            let stack: StackName = stack.parse()?;
+            client.resources(&client.find_stack(stack.root().as_str(), region.as_deref()).await?).await
+        };
+        let (mut resources, mut is_search) = match of_stack.await {
+            Err(error) if error.is(Code::StackNotFound) => (client.find_resources(&name).await?, true),
+            resources => (resources?, is_pattern(&name)),
+        };
+        // A physical id may look like the construct path of a stack, and needs no synthesis.
+        if is_search
+            && resources.is_empty()
+            && name.contains('/')
+            && !name.contains(':')
+            && !is_pattern(&name)
+        {
+            let NamedStacks { stacks, region } = match deployed.find().await {
+                Err(error) if error.is(Code::AppNotFound) => NamedStacks::of([]),
+                found => found?,
+            };
+            resources = resources_of(&client, &stacks, region.as_deref()).await;
+            is_search = stacks.len() > 1;
+        }
+        resources.retain(|resource| {
+            region.is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
+        });
+        if is_search && resources.is_empty() {
+            let message = format!(
+                "`{name}` is neither a deployed stack nor the physical id or the ARN of a resource in one"
+            );
+            return Err(Error::of(Code::StackNotFound, message)
+                .hint(format!("{} lists all stacks", NextCommand::status())));
+        }
+        resources.sort_by(|a, b| (&a.stack, a.name()).cmp(&(&b.stack, b.name())));
+        if config.json {
+            terminal.print(&format!("{:#}", resources.iter().map(as_json).collect::<Value>()));
+            return Ok(());
+        }
+        for resource in &resources {
+            let mut head = vec![
+                terminal.paint_result(Color::Bold, &one_line(resource.name())),
+                resource.state.type_name().to_string(),
+            ];
+            head.extend(terminal.is_verbose().then(|| resource.logical_id.clone()));
+            head.extend(is_search.then(|| format!("in {}", resource.stack)));
+            head.extend(resource.is_pending_delete.then(|| "waits to be deleted".to_owned()));
+            terminal.print(&format!("{}\n  {}", head.join("  "), one_line(resource.state.id())));
+            if let Some(link) = resource.link() {
+                terminal.print(&format!("  {}", terminal.paint_result(Color::Gray, &link)));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn as_json(resource: &DeployedResource) -> Value {
+    json!({
+        "stack": resource.stack.stack, "region": resource.stack.region, "logicalId": resource.logical_id, "path": resource.path,
+        "type": resource.state.type_name(), "physicalId": resource.state.id(), "arn": resource.arn(),
+        "console": resource.link(), "pendingDelete": resource.is_pending_delete,
+    })
+}

@@ -1,0 +1,257 @@
+//! Commands that show what runs have done. They change nothing in AWS.
+
+use std::path::PathBuf;
+
+use cdkd_client::{Client, Error, Execution, Machine, Result};
+use cdkd_core::arn::execution_name;
+use cdkd_core::name::RecordKey;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::app::settings::write;
+use crate::config::Config;
+use crate::deployed::{Deployed, StackFilter};
+use crate::screen::follow::{folder_of, look_on, read_result, stacks_of_run, steps_of_ended};
+use crate::screen::print;
+use crate::screen::show;
+use crate::screen::show::RunRow;
+use crate::screen::terminal::Terminal;
+
+/// The most runs that Step Functions lists at once.
+const MOST_RUNS: i32 = 1000;
+
+#[derive(Args)]
+pub struct Runs {
+    /// How many runs to list
+    #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=i64::from(MOST_RUNS)))]
+    number: i32,
+}
+
+impl Runs {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        if config.print {
+            for machine in [Machine::Deploy, Machine::Destroy] {
+                let arn = client.machine(machine);
+                let most = self.number;
+                let line =
+                    format!("aws stepfunctions list-executions --max-items {most} --state-machine-arn {arn}");
+                print::command(config, terminal, &line);
+            }
+            return Ok(());
+        }
+        let mut rows = Vec::new();
+        for execution in newest(&client, self.number).await? {
+            let mut seen = client.describe(&execution.arn).await?;
+            // The input of an approved deploy names only its plan.
+            if seen.input["planId"].is_string()
+                && let Ok(Some(stacks)) = stacks_of_run(&client, &folder_of(&execution.arn)).await
+            {
+                seen.input["stacks"] = stacks.iter().map(|stack| stack.stack.as_str()).collect();
+            }
+
+            let outcome = seen.output["outcome"].as_str().unwrap_or("at work");
+            rows.push(RunRow {
+                name: execution.name().to_owned(),
+                machine: if is_plan(&execution) { "cdkd-plan" } else { execution.machine.name() },
+                started: execution.started,
+                ended: execution.ended,
+                result: seen.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
+                input: seen.input,
+            });
+        }
+        terminal.print(&show::runs(&rows, config.json));
+        Ok(())
+    }
+}
+
+/// Returns the newest deploys, plans and destroys, the last one first.
+async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
+    let mut all = client.executions(Machine::Deploy, number).await?;
+    match client.executions(Machine::Destroy, number).await {
+        // The role of a pipeline may only deploy.
+        Err(error) if error.is(Code::AccessDenied) => {}
+        destroys => all.extend(destroys?),
+    }
+    // An earlier installation has no `cdkd-plan`, and the role of a pipeline may not know it.
+    all.extend(client.plans(number).await.unwrap_or_default());
+    all.sort_by_key(|execution| std::cmp::Reverse(execution.started));
+    all.truncate(usize::try_from(number).unwrap_or_default());
+    Ok(all)
+}
+
+#[derive(Args)]
+pub struct OfRun {
+    /// The name of a run, a prefix of it, or its ARN. A stack name or pattern selects its last deploy or destroy. Defaults to the
+    /// latest run
+    #[arg(value_name = "RUN | STACK")]
+    pub target: Option<String>,
+}
+
+impl OfRun {
+    pub async fn logs(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let execution = self.find(Deployed { client: &client, config, terminal }, true).await?;
+        if config.print {
+            let line = format!("aws stepfunctions describe-execution --execution-arn {execution}");
+            print::command(config, terminal, &line);
+            return Ok(());
+        }
+        let ended = match client.poll(&execution).await? {
+            Some(outcome) => {
+                let folder = folder_of(&execution);
+                let ended = read_result(&client, &folder, &outcome).await;
+                if !config.json {
+                    steps_of_ended(&client, &folder, &ended, terminal)
+                        .await
+                        .iter()
+                        .for_each(|line| terminal.print(line));
+                }
+                ended
+            }
+            None => look_on(&client, &execution, terminal).await?,
+        };
+        if let Some(plan) = ended.plan.as_ref()
+            && !config.json
+        {
+            terminal.print(&show::colored_plan(plan, terminal));
+        } else {
+            terminal.print(&show::result(&ended, config.json, terminal));
+        }
+        let Some(error) = ended.error else { return Ok(()) };
+        if config.json {
+            return Ok(());
+        }
+        terminal.print(&format!("\n{}", terminal.for_results().error(&error)));
+        Ok(())
+    }
+
+    /// Returns the ARN of the run. `with_plans` says whether the latest one may be a plan.
+    async fn find(&self, deployed: Deployed<'_>, with_plans: bool) -> Result<String> {
+        let client = deployed.client;
+        let Some(run) = &self.target else {
+            let mut newest = newest(client, if with_plans { 1 } else { MOST_RUNS }).await?.into_iter();
+            let newest = newest.find(|execution| with_plans || !is_plan(execution));
+            return newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"));
+        };
+        if run.starts_with("arn:") {
+            return Ok(run.clone());
+        }
+        for machine in Machine::ALL {
+            let execution = client.execution(machine, run);
+            if client.describe(&execution).await.is_ok() {
+                return Ok(execution);
+            }
+        }
+
+        let all = newest(client, MOST_RUNS).await?;
+        let alike: Vec<&Execution> =
+            all.iter().filter(|execution| execution.name().starts_with(run.as_str())).collect();
+        // The names of runs may begin with that of a stack.
+        if alike.is_empty() || client.find_stack(run, None).await.is_ok() {
+            let filter = deployed.filter().await?;
+            let last = last_run_of(client, &all, &filter).await?;
+            return last.ok_or_else(|| {
+                no_run(&format!("there is no run `{run}`, and no recent run of a stack with that name"))
+            });
+        }
+        match alike.as_slice() {
+            [execution] => Ok(execution.arn.clone()),
+            _ => Err(no_run(&format!("the names of {} runs begin with `{run}`", alike.len()))),
+        }
+    }
+}
+
+/// Returns the ARN of the first of some runs that has any of the stacks, and is no dry run.
+async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) -> Result<Option<String>> {
+    const RUNS_AT_A_TIME: usize = 8;
+
+    let runs = runs.iter().filter(|run| !is_plan(run));
+    let read = |run| async move { has_stack(client, run, filter).await.map(|has_stack| (run, has_stack)) };
+    let mut answers = stream::iter(runs).map(read).buffered(RUNS_AT_A_TIME);
+    while let Some((run, has_stack)) = answers.try_next().await? {
+        if has_stack {
+            return Ok(Some(run.arn.clone()));
+        }
+    }
+    Ok(None)
+}
+
+async fn has_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Result<bool> {
+    let selected = stacks_of_run(client, &folder_of(&run.arn)).await?;
+    let mut keys = Vec::new();
+    for stack in selected.iter().flatten() {
+        keys.push(RecordKey::new(stack.stack.clone(), stack.region.clone()));
+    }
+    if selected.is_some() && !keys.iter().any(|key| filter.has(key)) {
+        return Ok(false);
+    }
+
+    let input = client.describe(&run.arn).await?.input;
+    if input["dryRun"] == true || input["options"]["dryRun"] == true {
+        return Ok(false);
+    }
+
+    // A run that has failed before it has selected its stacks has only the names in its input.
+    let region = input["region"].as_str().unwrap_or(client.region.as_str());
+    let is_wanted = |name: &Value| {
+        RecordKey::parse(&show::plain(name).replace('/', "-"), region).is_ok_and(|key| filter.has(&key))
+    };
+    Ok(selected.is_some() || show::items(&input["stacks"]).any(is_wanted))
+}
+
+fn is_plan(execution: &Execution) -> bool {
+    execution.arn.contains(":cdkd-plan:")
+}
+
+fn no_run(message: &str) -> Error {
+    Error::of(Code::InvalidInput, message).hint(format!("{} lists the newest runs", NextCommand::runs()))
+}
+
+#[derive(Args)]
+pub struct Timeline {
+    #[command(flatten)]
+    pub of: OfRun,
+    /// The file for the page; defaults to `timeline-RUN.html`
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl Timeline {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let execution = self.of.find(Deployed { client: &client, config, terminal }, false).await?;
+        let name = show::short(execution_name(&execution));
+        let key = format!("{}/timeline.html", folder_of(&execution));
+        if config.print {
+            let bucket = format!("cdkd-runs-{}-{}", client.account, client.region);
+            print::command(
+                config,
+                terminal,
+                &format!("aws s3 cp {} .", print::quoted(&format!("s3://{bucket}/{key}"))),
+            );
+            return Ok(());
+        }
+        let Some(page) = client.document(&key).await? else {
+            let why: &str = match client.poll(&execution).await? {
+                None => "it is still running",
+                Some(ended) if ["ABORTED", "TIMED_OUT"].contains(&ended.status.as_str()) => {
+                    &format!("it was stopped; {} shows its steps", NextCommand::logs(&execution))
+                }
+                Some(_) => "it changed no resources, or its files in S3 have expired",
+            };
+            return Err(no_run(&format!("the run `{name}` has no timeline: {why}")));
+        };
+        let file = self.html.unwrap_or_else(|| format!("timeline-{name}.html").into());
+        write(&file, &String::from_utf8_lossy(&page))?;
+        terminal.print(&if config.json {
+            format!("{:#}", json!({ "file": file }))
+        } else {
+            file.display().to_string()
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Commands that show what is deployed.
+
+use cdkd_client::{Client, Consumer, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::assembly::manifests::automatic_output;
+use cdkd_core::name::RecordKey;
+use cdkd_core::text::one_line;
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::app::patterns::is_pattern;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::inspect::readers::OutputReads;
+use crate::screen::print;
+use crate::screen::show::plain;
+use crate::screen::terminal::{Color, Terminal};
+
+/// A deployed stack.
+#[derive(Args)]
+pub struct OfStack {
+    /// The name or the construct path of the stack
+    pub stack: String,
+}
+
+fn payload(stack: &str, region: Option<&str>, client: &Client) -> Value {
+    json!({ "stack": stack, "region": region.unwrap_or(client.region.as_str()) })
+}
+
+pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
+    let client = connect(config, terminal).await?;
+    let deployed = Deployed { client: &client, config, terminal };
+    let has_pattern = config.stacks.iter().any(|word| is_pattern(word));
+
+    let mut keys = Vec::new();
+    if has_pattern {
+        keys = deployed.matching_keys().await?;
+    } else {
+        let (stack, region) = deployed.name().await?;
+        let region = region.as_deref().or(config.print.then_some(client.region.as_str()));
+        keys.push(client.find_stack(&stack, region).await?);
+    }
+    if config.print {
+        for key in &keys {
+            let payload = payload(key.stack.as_str(), Some(key.region.as_str()), &client);
+            print::invoke(config, terminal, "cdkd-strong-ref-scan", &payload);
+        }
+        return Ok(());
+    }
+
+    let reads = OutputReads::load(&client).await?;
+    let mut rows = Vec::new();
+    for key in &keys {
+        let (consumers, warnings) = client.consumers(key).await?;
+        if config.json {
+            let mut own = json_rows(key, &consumers, &reads);
+            for row in own.iter_mut().filter(|_| has_pattern) {
+                row["producer"] = json!(key);
+            }
+            rows.extend(own);
+            continue;
+        }
+
+        if has_pattern {
+            terminal.print(&terminal.paint_result(Color::Bold, &key.to_string()));
+        }
+        print_users(&client, key, consumers, &warnings, &reads, terminal).await;
+    }
+    if config.json {
+        terminal.print(&format!("{:#}", Value::from(rows)));
+    }
+    Ok(())
+}
+
+fn json_rows(key: &RecordKey, consumers: &[Consumer], reads: &OutputReads) -> Vec<Value> {
+    let mut rows = Vec::new();
+    for consumer in consumers {
+        rows.push(json!({ "stack": consumer.stack, "region": consumer.region, "export": consumer.export }));
+    }
+    for (reader, read) in reads.of_producer(key) {
+        rows.push(json!({ "stack": reader.stack, "region": reader.region, "output": read.output }));
+    }
+    rows
+}
+
+async fn print_users(
+    client: &Client,
+    key: &RecordKey,
+    consumers: Vec<Consumer>,
+    warnings: &[String],
+    reads: &OutputReads,
+    terminal: &Terminal,
+) {
+    let readers: Vec<_> = reads.of_producer(key).collect();
+    for warning in warnings {
+        terminal.note(&format!("{}: {warning}", terminal.paint(Color::Yellow, "warning")));
+    }
+    if consumers.is_empty() && readers.is_empty() {
+        let subject = if warnings.is_empty() { "no stack" } else { "no other stack" };
+        terminal.print(&format!("{subject} imports from {key} or reads its outputs"));
+        return;
+    }
+    let resources = client.resources(key).await.unwrap_or_default();
+    let paths = resources
+        .into_iter()
+        .filter_map(|resource| Some((resource.address().clone(), resource.path?)))
+        .collect();
+    let in_words =
+        |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };
+    for Consumer { stack, region, export } in consumers {
+        terminal.print(&match in_words(&export) {
+            Some(words) => format!("{stack} ({region}) uses {}", one_line(&words)),
+            None => format!("{stack} ({region}) imports `{export}`"),
+        });
+    }
+    for (reader, read) in readers {
+        let source =
+            if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
+        let value = in_words(&read.output).unwrap_or_else(|| format!("the output `{}`{source}", read.output));
+        let problem = read.problem().map(|problem| format!(", {problem}")).unwrap_or_default();
+        terminal.print(&one_line(&format!("{reader} reads {value}{problem}")));
+    }
+}
+
+pub async fn unlock(config: &Config, terminal: &Terminal) -> Result<()> {
+    let client = connect(config, terminal).await?;
+    let (stack, region) = Deployed { client: &client, config, terminal }.name().await?;
+    let mut payload = payload(&stack, region.as_deref(), &client);
+    payload["action"] = json!("unlock");
+    if config.print {
+        print::invoke(config, terminal, "cdkd-save-state", &payload);
+        return Ok(());
+    }
+    let key = client.find_stack(&stack, region.as_deref()).await?;
+    payload["region"] = json!(key.region);
+    let response = client.invoke("cdkd-save-state", &payload).await?;
+    terminal.print(&match (config.json, response["unlocked"] == true) {
+        (true, _) => format!("{response:#}"),
+        (false, true) => format!("{key} is unlocked; {} held the lock", plain(&response["holder"])),
+        (false, false) => format!("{key} was not locked"),
+    });
+    Ok(())
+}
+
+#[derive(Args)]
+pub struct Graph {
+    /// The output format
+    #[arg(long, default_value = "mermaid", value_parser = ["mermaid", "dot", "html", "json"])]
+    format: String,
+}
+
+impl Graph {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let format = if config.json { "json" } else { &self.format };
+        if config.print {
+            let payload = json!({ "action": "graph", "format": format });
+            print::invoke(config, terminal, "cdkd-strong-ref-scan", &payload);
+            return Ok(());
+        }
+        terminal.print(&connect(config, terminal).await?.graph(format).await?);
+        Ok(())
+    }
+}
+
+#[derive(Args)]
+pub struct Explain {
+    /// The name of the error, such as `StackLocked`
+    error: String,
+}
+
+impl Explain {
+    pub fn run(self, terminal: &Terminal) -> Result<()> {
+        let name = self.error.trim_end_matches(':');
+        let Some(code) = Code::ALL.iter().find(|code| code.name().eq_ignore_ascii_case(name)) else {
+            let error = Error::of(Code::InvalidInput, format!("cdkd has no error `{name}`"));
+            let names = Code::ALL.iter().map(|code| code.name());
+            return Err(match cdkd_core::error::nearest(name, names) {
+                Some(near) => error.hint(format!("did you mean `{near}`?")),
+                None => error.hint("if it is an AWS error, see the documentation of the service"),
+            });
+        };
+        terminal.print(code.page());
+        Ok(())
+    }
+}

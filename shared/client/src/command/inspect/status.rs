@@ -1,0 +1,323 @@
+//! `status` lists the deployed stacks, and says what is unfinished in them.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Result, StackState};
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::abridged;
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::render::graph::PictureView;
+use cdkd_core::revision::lost::Loss;
+use cdkd_core::revision::restore::LossReport;
+
+use cdkd_core::run::rollback::live::PartialDeploy;
+use cdkd_core::text::one_line;
+use cdkd_core::timestamp::Timestamp;
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::{Deployed, StackFilter};
+use crate::inspect::readers::OutputReads;
+use crate::screen::follow::now;
+use crate::screen::terminal::{Color, Terminal, date, span, table};
+use crate::screen::{print, show};
+
+/// How many stacks or resources a line names.
+const NAMED: usize = 10;
+
+const RECORD_LOST: &str = "record lost";
+
+#[derive(Args)]
+pub struct Status {
+    /// The names or construct paths of stacks, or patterns; defaults to all
+    pub stacks: Vec<String>,
+}
+
+pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
+    let client = connect(config, terminal).await?;
+    if config.print {
+        let line = "aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'";
+        print::command(config, terminal, line);
+        print::command(config, terminal, "aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
+        return Ok(());
+    }
+
+    let filter = Deployed { client: &client, config, terminal }.filter().await?;
+    let mut stacks = client.stacks().await?;
+    let mut details = Box::pin(Details::read(&client, &stacks, terminal)).await;
+    stacks.retain(|stack| filter.has(&stack.key));
+    details.keep_only(&filter);
+    if stacks.is_empty() && details.lost.is_empty() && !filter.words().is_empty() {
+        return Err(filter.nothing_found());
+    }
+
+    if config.json {
+        let unlisted =
+            details.lost.iter().filter(|lost| stacks.iter().all(|stack| stack.key != lock_of(&lost.key)));
+        let rows: Value = stacks
+            .iter()
+            .map(|stack| details.json_row(stack))
+            .chain(unlisted.map(json_row_of_lost))
+            .collect();
+        terminal.print(&format!("{rows:#}"));
+        return Ok(());
+    }
+
+    if !stacks.is_empty() {
+        let rows: Vec<_> = stacks.iter().map(|stack| details.table_row(stack, terminal)).collect();
+        terminal.print(&table(&rows));
+    } else if details.lost.is_empty() {
+        terminal.note("no stack is deployed");
+    }
+
+    let of_records = details.describe_losses(terminal).into_iter();
+    let of_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
+    for remark in of_records.chain(of_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
+        terminal.print(&terminal.with_sign_in_flags(&one_line(&remark)));
+    }
+    Ok(())
+}
+
+/// What a listing of the state bucket does not tell.
+struct Details {
+    graph: PictureView,
+    reads: OutputReads,
+    endings: Endings,
+    deploys: LiveDeploys,
+    expired: Vec<ExpiredStack>,
+    lost: Vec<LossReport>,
+    /// The stacks with a lost record, including those that are not listed.
+    lost_roots: BTreeSet<RecordKey>,
+}
+
+impl Details {
+    async fn read(client: &Client, stacks: &[DeployedStack], terminal: &Terminal) -> Self {
+        let (graph, endings, deploys, lost) = futures::join!(
+            client.graph("json"),
+            client.endings(),
+            client.live_deploys(),
+            client.lost_records()
+        );
+        let lost = or_note(lost, "lost state records", terminal);
+        let graph = or_note(
+            unless_lost(graph, &lost, terminal),
+            "retired exports and outdated output references",
+            terminal,
+        );
+        let endings = or_note(
+            unless_lost(endings, &lost, terminal),
+            "incomplete destroys, pending deletes and expiries",
+            terminal,
+        );
+
+        // A run that is in progress may yet finish.
+        let mut deploys = or_note(unless_lost(deploys, &lost, terminal), "commits", terminal);
+        deploys.partial.retain(|deploy| {
+            !stacks
+                .iter()
+                .any(|stack| stack.state == StackState::Locked && deploy.unfinished.contains(&stack.key))
+        });
+
+        let mut expired = Vec::new();
+        if endings.expiring.values().any(|end| *end <= now().as_secs()) {
+            expired = or_note(
+                client.expired_stacks(now().as_millis()).await,
+                "the reasons why expired stacks were not destroyed",
+                terminal,
+            );
+        }
+
+        let reads = OutputReads::parse(&graph).unwrap_or_default();
+        Self {
+            graph: serde_json::from_str(&graph).unwrap_or_default(),
+            reads,
+            endings,
+            deploys,
+            expired,
+            lost_roots: lost.iter().map(|lost| lock_of(&lost.key)).collect(),
+            lost,
+        }
+    }
+
+    /// Leaves out the remarks that are about other stacks.
+    fn keep_only(&mut self, filter: &StackFilter) {
+        self.lost.retain(|lost| filter.has(&lock_of(&lost.key)));
+        self.deploys
+            .partial
+            .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.has(key)));
+    }
+
+    /// Returns a sentence for each stack with a lost record. One command restores the records of its nested stacks too.
+    fn describe_losses(&self, terminal: &Terminal) -> Vec<String> {
+        let mut roots = BTreeSet::new();
+        let mut sentences = Vec::new();
+        for lost in &self.lost {
+            if roots.insert(lock_of(&lost.key)) || terminal.is_verbose() {
+                sentences.push(lost.text());
+            }
+        }
+        sentences
+    }
+
+    fn state(&self, stack: &DeployedStack) -> (Color, &'static str) {
+        match stack.state {
+            StackState::Locked => (Color::Yellow, stack.state.name()),
+            _ if self.loss(&stack.key).is_some() => (Color::Red, RECORD_LOST),
+            _ if self.endings.partly_destroyed.contains(&stack.key) => (Color::Red, "destroy incomplete"),
+            StackState::DeployFailed => (Color::Red, stack.state.name()),
+            StackState::Deployed => (Color::Green, stack.state.name()),
+        }
+    }
+
+    /// Pending deletes are not shown while a run works on the stack, or if its destroy is incomplete.
+    fn pending_deletes(&self, stack: &DeployedStack) -> Option<&BTreeSet<String>> {
+        let is_idle =
+            stack.state != StackState::Locked && !self.endings.partly_destroyed.contains(&stack.key);
+        if is_idle { self.endings.pending_deletes.get(&stack.key) } else { None }
+    }
+
+    fn partial_deploy(&self, key: &RecordKey) -> Option<&PartialDeploy> {
+        self.deploys
+            .partial
+            .iter()
+            .find(|deploy| deploy.finished.contains(key) || deploy.unfinished.contains(key))
+    }
+
+    /// Returns what is wrong with the record of a stack, or with that of one of its nested stacks.
+    fn loss(&self, key: &RecordKey) -> Option<Loss> {
+        self.lost.iter().find(|lost| lock_of(&lost.key) == *key).map(|lost| lost.problem)
+    }
+
+    fn expired(&self, key: &RecordKey) -> Option<&ExpiredStack> {
+        self.expired.iter().find(|stack| stack.key == *key)
+    }
+
+    fn json_row(&self, stack: &DeployedStack) -> Value {
+        let key = &stack.key;
+        let (_, state) = self.state(stack);
+        let mut row =
+            json!({ "stack": key.stack, "region": key.region, "state": state, "changed": stack.changed });
+
+        let optional_fields = [
+            ("commit", json!(self.deploys.commits.get(key))),
+            ("incompleteRun", json!(self.partial_deploy(key).map(|deploy| &deploy.run))),
+            ("recordProblem", json!(self.loss(key))),
+            ("expires", json!(self.endings.expiring.get(key))),
+            ("staysBecause", json!(self.expired(key).map(|expired| &expired.reason))),
+            ("pendingDeletes", json!(self.pending_deletes(stack))),
+            ("retired", json!(self.graph.retired(key))),
+            ("outdatedReads", json!(self.reads.outdated_in(key))),
+        ];
+        for (name, value) in optional_fields {
+            if !value.is_null() && value != json!([]) {
+                row[name] = value;
+            }
+        }
+        row
+    }
+
+    fn table_row(&self, stack: &DeployedStack, terminal: &Terminal) -> Vec<String> {
+        let key = &stack.key;
+        let now = now();
+
+        let mut cells = vec![
+            key.stack.to_string(),
+            key.region.to_string(),
+            format!("changed {} ago", span(now.since(Timestamp::from_secs(stack.changed)))),
+        ];
+        if !self.deploys.commits.is_empty() {
+            cells.push(
+                self.deploys
+                    .commits
+                    .get(key)
+                    .map(|commit| format!("{:.8}", one_line(commit)))
+                    .unwrap_or_default(),
+            );
+        }
+
+        let (color, state) = self.state(stack);
+        cells.push(terminal.paint_result(color, show::status(state)));
+
+        let mut notes = Vec::new();
+        if self.partial_deploy(key).is_some() {
+            notes.push(terminal.paint_result(Color::Yellow, "deploy incomplete"));
+        }
+        if let Some(&end) = self.endings.expiring.get(key) {
+            let end = Timestamp::from_secs(end);
+            notes.push(format!("{} {}", if end > now { "expires" } else { "expired" }, date(end)));
+        }
+        cells.push(notes.join(", "));
+        cells
+    }
+
+    /// Returns the sentences about a stack that stand below the table.
+    fn remarks(&self, stack: &DeployedStack) -> Vec<String> {
+        let key = &stack.key;
+        let mut remarks = Vec::from_iter(self.expired(key).map(ExpiredStack::to_string));
+
+        if let Some(ids) = self.pending_deletes(stack) {
+            let ids: Vec<String> = ids.iter().cloned().collect();
+            remarks.push(format!("{key} still has old resources to delete: {}", abridged(&ids, NAMED, ", ")));
+        }
+
+        // A run may have given the stack values that it has yet to publish.
+        if stack.state != StackState::Locked {
+            for read in self.reads.outdated_in(key) {
+                // Without its record, a producer seems to have no outputs.
+                let producer = RecordKey::parse(&read.stack, &read.region).map(|key| lock_of(&key));
+                if producer.is_ok_and(|producer| self.lost_roots.contains(&producer)) {
+                    continue;
+                }
+                let value = format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
+                remarks.push(format!("{key} reads {value}, {}", read.problem().unwrap_or_default()));
+            }
+        }
+
+        for export in self.graph.retired(key) {
+            let importers: Vec<&str> =
+                export.importers.iter().map(|importer| importer.stack.as_str()).collect();
+            let waits = if importers.is_empty() {
+                "is no longer imported, so the next deploy removes it".to_owned()
+            } else {
+                format!("waits for {}", importers.join(", "))
+            };
+            remarks.push(format!("the retired export `{}` of {key} {waits}", export.export));
+        }
+        remarks
+    }
+}
+
+/// A list is of use without any one of the details, so a failure to read it only gives a note.
+pub fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
+    read.unwrap_or_else(|error| {
+        terminal.note(&format!("{what} are not shown: {}", error.message));
+        T::default()
+    })
+}
+
+/// Drops a failure that only repeats that a record is lost, unless `--verbose` asks for all.
+fn unless_lost<T: Default>(read: Result<T>, lost: &[LossReport], terminal: &Terminal) -> Result<T> {
+    let is_repeat = |message: &str| lost.iter().any(|lost| message.contains(&lost.key.to_string()));
+    match read {
+        Err(error) if is_repeat(&error.message) && !terminal.is_verbose() => Ok(T::default()),
+        read => read,
+    }
+}
+
+fn json_row_of_lost(LossReport { key, problem }: &LossReport) -> Value {
+    json!({ "stack": key.stack, "region": key.region, "state": RECORD_LOST, "changed": null, "recordProblem": problem })
+}
+
+fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
+    let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
+    let way_back = deploy.way_back.clone().map(|way| show::with_short_run(way).command());
+    format!(
+        "the run `{}`{} did not finish deploying {}: deploy again{}",
+        show::short(&deploy.run),
+        deploy.claims.as_suffix(),
+        abridged(&unfinished, NAMED, ", "),
+        way_back.map(|command| format!(", or roll it back with {command}")).unwrap_or_default()
+    )
+}

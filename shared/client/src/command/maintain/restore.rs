@@ -1,0 +1,129 @@
+//! `state restore`.
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::restore::RestoreReport;
+use cdkd_core::text::{format_time, one_line};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::deployed::Deployed;
+use crate::screen::print;
+use crate::screen::terminal::Terminal;
+
+const FUNCTION: &str = "cdkd-save-state";
+
+/// How many resources that a restore brings back are named.
+const LISTED: usize = 5;
+
+#[derive(Args)]
+pub struct Restore {
+    /// The name or the construct path of the stack
+    pub stack: String,
+    /// Restores nothing, and accepts the current state record, or its deletion, as intended
+    #[arg(long)]
+    accept: bool,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+    /// The region of the stack, once it is found.
+    #[arg(skip)]
+    region: Option<String>,
+}
+
+/// The response of the function.
+#[derive(Deserialize)]
+struct Restored {
+    #[serde(flatten)]
+    key: RecordKey,
+    records: Vec<RestoreReport>,
+}
+
+impl Restore {
+    pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        (self.stack, self.region) = Deployed { client: &client, config, terminal }.name().await?;
+        if config.print {
+            print::invoke(config, terminal, FUNCTION, &self.payload(false));
+            return Ok(());
+        }
+
+        let (response, planned) = invoke(&client, &self.payload(true)).await?;
+        let key = &planned.key;
+        if planned.records.is_empty() {
+            let text = format!(
+                "The state record of {key} is already the last version that cdkd wrote, so there is nothing to restore."
+            );
+            terminal.print(&if config.json { format!("{response:#}") } else { text });
+            return Ok(());
+        }
+
+        for line in planned.records.iter().flat_map(|record| describe(record, terminal)) {
+            terminal.announce(&one_line(&line));
+        }
+        let (question, done) = if self.accept {
+            (
+                format!("Accept the present state of {key}?"),
+                format!("The present state of {key} is accepted."),
+            )
+        } else {
+            (format!("Restore the state of {key}?"), format!("The state of {key} is restored."))
+        };
+        if !self.yes && !terminal.confirm(&question)? {
+            return Ok(());
+        }
+
+        let (response, _) = invoke(&client, &self.payload(false)).await?;
+        terminal.print(&if config.json { format!("{response:#}") } else { done });
+        Ok(())
+    }
+
+    fn payload(&self, dry_run: bool) -> Value {
+        let mut payload =
+            json!({ "action": "restore", "stack": self.stack, "accept": self.accept, "dryRun": dry_run });
+        if let Some(region) = &self.region {
+            payload["region"] = json!(region);
+        }
+        payload
+    }
+}
+
+async fn invoke(client: &Client, payload: &Value) -> Result<(Value, Restored)> {
+    let response = client.invoke(FUNCTION, payload).await?;
+    let restored = Restored::deserialize(&response).map_err(|_| {
+        Error::of(
+            Code::InvalidInput,
+            "this version of `cdkdctl` cannot read the response of the installed cdkd",
+        )
+        .hint("use the `cdkdctl` of the installed version")
+    })?;
+    Ok((response, restored))
+}
+
+fn describe(
+    RestoreReport { loss, written_at, restored, forgotten }: &RestoreReport,
+    terminal: &Terminal,
+) -> Vec<String> {
+    let mut heading = loss.problem.describe(&loss.key);
+    if let Some(time) = written_at {
+        heading = format!("{heading}; it is replaced with the version of {}", format_time(*time));
+    }
+
+    let back: Vec<String> = if restored.len() > LISTED && !terminal.is_verbose() {
+        vec![format!("  + {} resources return to the stack; `--verbose` lists them", restored.len())]
+    } else {
+        restored
+            .iter()
+            .map(|address: &ResourceAddress| format!("  + {address}  returns to the stack"))
+            .collect()
+    };
+    let gone = forgotten
+        .iter()
+        .map(|address| format!("  - {address}  is no longer in this stack, and stays in AWS"));
+    [heading].into_iter().chain(back).chain(gone).collect()
+}

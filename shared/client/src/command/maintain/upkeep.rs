@@ -1,0 +1,309 @@
+//! `drift`, `scrub` and `gc`.
+
+use std::collections::BTreeMap;
+
+use cdkd_client::{Client, Machine, Result, Twin};
+use cdkd_core::drift::report::CheckedStack;
+use cdkd_core::garbage::CollectionSummary;
+use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::render::result::{OutputView, view};
+use cdkd_core::scrub::report::Report as ScrubReport;
+use cdkd_core::text::several;
+use clap::Args;
+use indicatif::DecimalBytes;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::deploy::region_runs::NamedStacks;
+use crate::deploy::saved_plans;
+use crate::deployed::Deployed;
+use crate::migrate::adopt;
+use crate::migrate::adopt::{Confirmation, run_after_plan};
+use crate::screen::terminal::{Terminal, table};
+use crate::screen::{print, show};
+
+#[derive(Args)]
+pub struct Scrub {
+    /// Scans only these stacks
+    pub stacks: Vec<String>,
+    /// Only reports secrets, and removes nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Fails if there is any secret in plain text
+    #[arg(long)]
+    fail: bool,
+}
+
+impl Scrub {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let deployed = Deployed { client: &client, config, terminal };
+        let NamedStacks { stacks, region } =
+            if self.dry_run { deployed.names_to_read().await? } else { deployed.names().await? };
+        let input = json!(StartScrub {
+            stacks,
+            region,
+            dry_run: self.dry_run,
+            fail: self.fail,
+            started_by: show::person(&client.caller).to_owned(),
+        });
+        if config.print {
+            print::start(config, terminal, &client, Machine::Scrub, &input);
+            return Ok(());
+        }
+        terminal.status("scanning the stored state of all stacks for secrets");
+        let execution = client.start(Machine::Scrub, &input).await?;
+        let response = client.follow(&execution).await?.output();
+        terminal.clear();
+
+        // A scrub that fails because of what it has found has a report too.
+        let found = response.as_ref().map_or_else(|error| error.details.get("answer"), Some);
+        if let Some(found) = found {
+            match brief_scrub_report(&client, found, config).await? {
+                Some(text) => terminal.print(&text),
+                None => report(&client, Machine::Scrub, found, config, terminal).await?,
+            }
+        }
+        response.map(drop)
+    }
+}
+
+/// Returns `None` if another form is asked for, or if the report is that of a version with another form.
+async fn brief_scrub_report(client: &Client, response: &Value, config: &Config) -> Result<Option<String>> {
+    let Some(key) = view::<OutputView>(response).report.filter(|_| !config.json && !config.verbose) else {
+        return Ok(None);
+    };
+    let document = client.document(&key).await?.unwrap_or_default();
+    let document: Value = serde_json::from_slice(&document).unwrap_or_default();
+    Ok(ScrubReport::from_document(&document).map(|report| report.brief_text()))
+}
+
+/// Runs a search to its end, and returns its response. If the search fails because of what it has found, its report is printed.
+async fn search(
+    client: &Client,
+    machine: Machine,
+    input: &Value,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<Value> {
+    let execution = client.start(machine, input).await?;
+    let response = client.follow(&execution).await?.output();
+    terminal.clear();
+    if let Err(error) = &response
+        && let Some(found) = error.details.get("answer")
+    {
+        report(client, machine, found, config, terminal).await?;
+    }
+    response
+}
+
+/// Returns the copies that CloudFormation has of these stacks, or of all if none is named.
+async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Result<Vec<Twin>> {
+    let mut keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
+    keys.retain(|key| region.is_none_or(|region| region == key.region.as_str()));
+    keys.retain(|key| names.is_empty() || names.iter().any(|name| name == key.stack.as_str()));
+    client.twins(&keys).await
+}
+
+/// Prints the report of a search.
+async fn report(
+    client: &Client,
+    machine: Machine,
+    response: &Value,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<()> {
+    if config.json && machine == Machine::Drift {
+        terminal.print(&format!("{:#}", with_findings(response, &checked_stacks(client, response).await?)));
+        return Ok(());
+    }
+
+    let text = match view::<OutputView>(response).text {
+        Some(key) if !config.json => client.document(&key).await?,
+        _ => None,
+    };
+    terminal.print(
+        &text.map_or_else(|| format!("{response:#}"), |text| String::from_utf8_lossy(&text).into_owned()),
+    );
+    Ok(())
+}
+
+/// Reads what a check for drift has found in each stack.
+async fn checked_stacks(client: &Client, response: &Value) -> Result<Vec<CheckedStack>> {
+    let document = client.document(&view::<OutputView>(response).report.unwrap_or_default()).await?;
+    let checked = serde_json::from_slice::<Value>(&document.unwrap_or_default())
+        .and_then(|mut report| serde_json::from_value(report["stacks"].take()))
+        .map_err(|_| cdkd_http::Failure::unreadable().into_error("read the drift report"))?;
+    Ok(checked)
+}
+
+/// Adds to the response of a check what has changed and what was not compared. The output of an execution has no room for that.
+fn with_findings(response: &Value, checked: &[CheckedStack]) -> Value {
+    let mut changed = Vec::new();
+    let mut not_compared = Vec::new();
+    for stack in checked {
+        let with_stack = |mut entry: Value| {
+            entry["stack"] = json!(stack.key.stack);
+            entry["region"] = json!(stack.key.region);
+            entry
+        };
+        changed.extend(stack.changed.iter().map(|resource| with_stack(json!(resource))));
+        not_compared.extend(stack.not_compared.iter().map(|entry| with_stack(json!(entry))));
+    }
+
+    let mut response = response.clone();
+    response["changed"] = changed.into();
+    response["notCompared"] = not_compared.into();
+    response
+}
+
+#[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Drift {
+    /// Compares only these stacks: names, or construct paths and patterns, which are looked up in the app
+    pub stacks: Vec<String>,
+    /// Reverts the drift, and deploys nothing else
+    #[arg(long, conflicts_with_all = ["accept", "fail"])]
+    revert: bool,
+    /// Records the drift in the state, so that the next deploy reverts it
+    #[arg(long)]
+    accept: bool,
+    /// Fails if any resource has drifted
+    #[arg(long)]
+    fail: bool,
+    /// Skips the confirmation prompt of `--revert`
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Drift {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let deployed = Deployed { client: &client, config, terminal };
+        let NamedStacks { stacks, region } =
+            if self.revert || self.accept { deployed.find().await? } else { deployed.find_to_read().await? };
+        let input = json!(StartDrift {
+            stacks: stacks.clone(),
+            region: region.clone(),
+            accept: self.accept,
+            fail: self.fail,
+            started_by: show::person(&client.caller).to_owned(),
+        });
+        if config.print {
+            print::start(config, terminal, &client, Machine::Drift, &input);
+            return Ok(());
+        }
+        terminal.status("comparing AWS with what was deployed");
+        let (response, twins) = futures::join!(
+            search(&client, Machine::Drift, &input, config, terminal),
+            twins(&client, &stacks, region.as_deref())
+        );
+        // The check itself needs no permissions for CloudFormation.
+        for twin in twins.unwrap_or_default() {
+            terminal.announce(&format!("warning: {}: {}", twin.message(), twin.hint()));
+        }
+        let response = response?;
+
+        // The result of a revert is that of its deploy.
+        let is_quiet = self.revert && config.json;
+        if !is_quiet {
+            report(&client, Machine::Drift, &response, config, terminal).await?;
+        }
+        if self.revert { self.revert(&client, &response, config, terminal).await } else { Ok(()) }
+    }
+
+    /// Puts the changes on record, and deploys the stacks again, as they were deployed last.
+    async fn revert(
+        &self,
+        client: &Client,
+        response: &Value,
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        let checked = checked_stacks(client, response).await?;
+        let mut stacks: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
+        // An earlier revert may have ended before its deploy.
+        let is_changed = |stack: &&CheckedStack| stack.has_drifted() || stack.accepted_earlier;
+        for key in checked.iter().filter(is_changed).map(|stack| &stack.key) {
+            stacks.entry(&key.region).or_default().push(key.stack.as_str());
+        }
+        let names: Vec<&str> = stacks.values().flatten().copied().collect();
+        let question = format!("Undo these changes in {}?", names.join(", "));
+        if names.is_empty() || !self.yes && !terminal.confirm(&question)? {
+            return Ok(());
+        }
+        for (region, stacks) in stacks {
+            let accept = StartDrift {
+                stacks: stacks.into_iter().map(str::to_owned).collect(),
+                region: Some(region.to_string()),
+                accept: true,
+                fail: false,
+                started_by: show::person(&client.caller).to_owned(),
+            };
+            terminal.status("recording the changes in the state");
+            search(client, Machine::Drift, &json!(accept), config, terminal).await?;
+            let StartDrift { stacks, region, started_by, .. } = accept;
+            let redeploy =
+                StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() }.into();
+            let reverted = match adopt::run(client, &redeploy, config, terminal).await {
+                Err(error) if saved_plans::is_demanded_by(&error) => {
+                    let confirmation = Confirmation { question: "Deploy this plan?", is_agreed: self.yes };
+                    Box::pin(run_after_plan(client, &redeploy, confirmation, config, terminal)).await
+                }
+                ended => ended,
+            };
+            reverted.inspect_err(|_| {
+                terminal.announce("the drift is recorded in the state, so the next deploy reverts it");
+            })?;
+        }
+        Ok(())
+    }
+}
+
+#[derive(Args)]
+pub struct CollectGarbage {
+    /// Deletes only assets older than this, such as `30d` or `12h`
+    #[arg(long, value_name = "AGE", default_value = "30d")]
+    older_than: String,
+    /// Only reports; neither marks nor deletes assets
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl CollectGarbage {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let region = config.region.as_deref().unwrap_or(client.region.as_str());
+        let payload = json!({ "region": region, "olderThan": self.older_than, "dryRun": self.dry_run });
+        if config.print {
+            print::invoke(config, terminal, "cdkd-collect-garbage", &payload);
+            return Ok(());
+        }
+        // An invocation that runs out of time is continued by the next one.
+        let response = loop {
+            terminal.status("looking for unused assets");
+            let response = client.invoke("cdkd-collect-garbage", &payload).await?;
+            if response["done"] != false {
+                break response;
+            }
+        };
+        terminal.clear();
+        if config.json {
+            terminal.print(&format!("{response:#}"));
+            return Ok(());
+        }
+        let CollectionSummary { message, counts } = view(&response);
+        terminal.print(&message);
+        let rows = counts.into_iter().map(|(reason, count)| {
+            vec![
+                show::status(&reason).to_owned(),
+                several(count.assets, "asset"),
+                DecimalBytes(count.bytes).to_string(),
+            ]
+        });
+        terminal.print(&table(&rows.collect::<Vec<_>>()));
+        Ok(())
+    }
+}

@@ -1,0 +1,253 @@
+//! `adopt` takes over stacks from CloudFormation or the cdkd command line tool.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
+use cdkd_core::NextCommand;
+use cdkd_core::assembly::input::StackValues;
+use cdkd_core::assembly::stacks::select::Exporters;
+use cdkd_core::assembly::{self, SelectedStack};
+use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
+use cdkd_core::input::options::Options;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::adoption::{UNFINISHED_STACKS, how_to_undo};
+use cdkd_core::template::for_cloudformation::texts::outside_ascii;
+use clap::Args;
+use serde_json::json;
+
+use crate::account::connect;
+use crate::app::App;
+use crate::config::Config;
+use crate::deploy::no_echo::GivenParameters;
+use crate::deploy::region_runs::NamedStacks;
+use crate::deploy::request::{by_name, parameter};
+use crate::deploy::saved_plans;
+use crate::deployed::Deployed;
+use crate::screen::follow::{Ended, follow};
+use crate::screen::terminal::Terminal;
+use crate::screen::{print, show};
+
+/// How many bytes of texts an input may have. Step Functions takes 256 KB for all of it.
+const MOST_TEXT: usize = 200_000;
+
+#[derive(Args)]
+pub struct Adopt {
+    /// The names of the stacks. In the folder of an app, construct paths and patterns work too, and the default is all of its
+    /// stacks
+    pub stacks: Vec<String>,
+    /// A value for a `NoEcho` parameter, which CloudFormation masks
+    #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "STACK:NAME=VALUE", value_parser = parameter)]
+    parameters: Vec<(String, String)>,
+    /// Shows only what would be adopted, or every problem that prevents it
+    #[arg(long)]
+    dry_run: bool,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Adopt {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let (runs, app) =
+            Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
+        for stacks in &runs {
+            Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, stacks)).await?;
+        }
+
+        let all: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
+        let mut obstacles = Vec::new();
+        for stacks in runs {
+            let texts = app.as_ref().map(|app| texts_of(app, &stacks, &client)).unwrap_or_default();
+            let input = self.input(&client, &stacks, &all, texts);
+            let question = format!(
+                "Take over {}? None of their resources changes, and only cdkd may deploy them afterwards.",
+                stacks.stacks.join(", ")
+            );
+            let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+            match Box::pin(plan_and_run(&client, &input, confirmation, config, terminal)).await {
+                Ok(()) => {}
+                // A dry run lists the obstacles of all regions.
+                Err(error) if self.dry_run => obstacles.push(error),
+                Err(error) => return Err(add_undo_hint(error, &client, &stacks).await),
+            }
+        }
+        let last = obstacles.pop();
+        for error in obstacles {
+            terminal.announce(&error.to_string());
+        }
+        last.map_or(Ok(()), Err)
+    }
+
+    /// Returns the input of the run for some of `all` stacks.
+    fn input(
+        &self,
+        client: &Client,
+        stacks: &NamedStacks,
+        all: &[String],
+        texts: Vec<String>,
+    ) -> DeployRequest {
+        let is_of_other_run = |name: &str| {
+            let stack = name.split(':').next().unwrap_or_default().to_owned();
+            all.contains(&stack) && !stacks.stacks.contains(&stack)
+        };
+        let mut parameters = self.parameters.clone();
+        parameters.retain(|(name, _)| !is_of_other_run(name));
+        let start = StartDeploy {
+            adopt: Some(Adoption::Stacks(true)),
+            stacks: stacks.stacks.clone(),
+            region: stacks.region.clone(),
+            parameters: by_name(&parameters),
+            options: Options { dry_run: self.dry_run, ..Options::default() },
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDeploy::default()
+        };
+        DeployRequest { texts, ..start.into() }
+    }
+}
+
+/// Returns the texts that CloudFormation does not return as the templates of the app have them. The run does without them if it can.
+fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
+    let (Ok(account), Ok(region)) =
+        (client.account.parse(), stacks.region.as_deref().unwrap_or(client.region.as_str()).parse())
+    else {
+        return Vec::new();
+    };
+    let request = assembly::Request {
+        stacks: stacks.stacks.clone(),
+        exclusively: true,
+        region,
+        account,
+        parameters: StackValues::default(),
+        publish_only: false,
+        exporters: Exporters::NONE,
+    };
+    let selected = app.select(request).map(|selection| selection.stacks).unwrap_or_default();
+    let templates = selected.iter().flat_map(SelectedStack::all_templates);
+    let texts = templates.filter_map(|template| serde_json::from_slice(template).ok());
+    let texts: BTreeSet<String> = texts.flat_map(|template| outside_ascii(&template)).collect();
+    let mut size = 0;
+    let fits = |text: &String| {
+        size += text.len();
+        size <= MOST_TEXT
+    };
+    texts.into_iter().take_while(fits).collect()
+}
+
+/// Adds to an error how to undo the adoption, if it has begun to change any of the stacks.
+async fn add_undo_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
+    if error.details.contains_key(UNFINISHED_STACKS) {
+        return error;
+    }
+
+    let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
+    let mut unfinished = Vec::new();
+    for key in stacks.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
+        if client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted) {
+            unfinished.push(key.stack.to_string());
+        }
+    }
+    if unfinished.is_empty() {
+        return error;
+    }
+
+    let retry_hint = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
+    error.hint(format!("{retry_hint}; {}", how_to_undo(unfinished.iter().map(String::as_str), region)))
+}
+
+/// Who agrees to a run without an app.
+#[derive(Clone, Copy)]
+pub struct Confirmation<'q> {
+    pub question: &'q str,
+    /// Whether `--yes` has answered the question.
+    pub is_agreed: bool,
+}
+
+/// Shows what a run without an app would do, and starts it once somebody has agreed. A dry run fails if the real one
+/// would be refused.
+pub async fn plan_and_run(
+    client: &Client,
+    input: &DeployRequest,
+    confirmation: Confirmation<'_>,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<()> {
+    if config.print {
+        print::start(config, terminal, client, Machine::Deploy, &json!(input));
+        return Ok(());
+    }
+    if confirmation.is_agreed && !input.start.options.dry_run {
+        match run(client, input, config, terminal).await {
+            Err(error) if saved_plans::is_demanded_by(&error) => {}
+            ended => return ended,
+        }
+    }
+    Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
+}
+
+/// Prints the plan of a run without an app, and deploys it if it may be.
+pub async fn run_after_plan(
+    client: &Client,
+    input: &DeployRequest,
+    confirmation: Confirmation<'_>,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<()> {
+    let is_dry_run = input.start.options.dry_run;
+    let planning = &if is_dry_run { terminal.clone() } else { terminal.for_tentative_run() };
+    let mut planned = dry_run(client, input, planning).await?;
+    loop {
+        let text = if is_dry_run { planned.plan_text(terminal) } else { planned.plan_to_approve(terminal) };
+        terminal.print(&show::colored_plan(&text, terminal));
+        let refusal = planned.refusals().into_iter().next();
+        if is_dry_run {
+            return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
+        }
+        if let Some(rule) = saved_plans::reason(&planned)
+            && !saved_plans::can_be_confirmed(confirmation.is_agreed, terminal)
+        {
+            let unconfirmed = || saved_plans::refusal(&rule, NextCommand::deploy(), planned.plan_id());
+            return Err(refusal.map_or_else(unconfirmed, Error::from));
+        }
+        if confirmation.is_agreed {
+            return run(client, input, config, terminal).await;
+        }
+        if !terminal.confirm(confirmation.question)? {
+            return Ok(());
+        }
+
+        // Such a plan is saved only if the installation has a rule that asks for one.
+        if let Some(id) = planned.plan_id() {
+            let of_plan = StartDeploy {
+                plan_id: Some(id.to_owned()),
+                started_by: input.start.started_by.clone(),
+                ..StartDeploy::default()
+            };
+            return run(client, &of_plan.into(), config, terminal).await;
+        }
+
+        // Somebody else may have deployed while the question was open.
+        let latest = dry_run(client, input, planning).await?;
+        if latest.shown() == planned.shown() {
+            return run(client, input, config, terminal).await;
+        }
+        terminal.note("something changed since the plan was made, so here is the new plan");
+        planned = latest;
+    }
+}
+
+async fn dry_run(client: &Client, input: &DeployRequest, terminal: &Terminal) -> Result<Ended> {
+    let mut input = input.clone();
+    input.start.options.dry_run = true;
+
+    let execution = client.start(Machine::Deploy, &json!(input)).await?;
+    follow(client, &execution, terminal).await?.succeeded()
+}
+
+/// Starts a deploy, and prints its result.
+pub async fn run(client: &Client, input: &DeployRequest, config: &Config, terminal: &Terminal) -> Result<()> {
+    let execution = client.start(Machine::Deploy, &json!(input)).await?;
+    let ended = follow(client, &execution, terminal).await?.succeeded()?;
+    terminal.print(&show::result(&ended, config.json, terminal));
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! `import` takes over single resources.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use cdkd_client::{Error, Result};
+use cdkd_core::input::execution::Adoption;
+use cdkd_core::input::options::Approval;
+use cdkd_core::stack_plan::Operation;
+use cdkd_core::stack_plan::view::StackView;
+use cdkd_core::{Code, schema};
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use crate::app::settings::{read_json, unusable};
+use crate::config::Config;
+use crate::deploy::approve::{Approver, deploy, deploy_plan};
+use crate::deploy::request::{PlanArguments, Request};
+use crate::deploy::saved_plans;
+use crate::screen::follow::Ended;
+use crate::screen::show;
+use crate::screen::terminal::Terminal;
+
+#[derive(Args)]
+pub struct Import {
+    #[command(flatten)]
+    pub planning: PlanArguments,
+    /// A file with the ids of the resources, as `cdk import --record-resource-mapping` writes it. Without it, you are prompted
+    /// for them
+    #[arg(long, short = 'm', value_name = "FILE")]
+    resource_mapping: Option<PathBuf>,
+    /// Skips the confirmation prompt
+    #[arg(long, short, visible_alias = "force", visible_short_alias = 'f')]
+    yes: bool,
+}
+
+impl Import {
+    pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
+        // As in CDK, the stacks on which this one depends are left alone.
+        self.planning.selection.exclusively = true;
+
+        let mut request = Box::pin(self.planning.request(config, terminal)).await?;
+        let mut ids = match request.input.adopt.take() {
+            Some(Adoption::Resources(ids)) => ids,
+            _ => Map::new(),
+        };
+        if let Some(file) = &self.resource_mapping {
+            let stack = only_stack(&request)?;
+            let mapping = read_json(file)?;
+            let types = request.resource_types(&stack)?;
+            let listed = listed_ids(&mapping, &types).map_err(|why| unusable(file, &why))?;
+            ids.extend(
+                listed.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
+            );
+        } else if ids.is_empty() && terminal.can_ask() && !config.print {
+            ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
+        }
+        if ids.is_empty() {
+            return Err(Error::of(Code::InvalidInput, "no resources to import were specified")
+                .hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"));
+        }
+        request.input.adopt = Some(Adoption::Resources(ids));
+        if config.print {
+            request.print(config, terminal);
+            return Ok(());
+        }
+
+        let ended = Box::pin(self.deploy(&mut request, terminal)).await?.succeeded()?;
+        terminal.print(&show::result(&ended, config.json, terminal));
+        Ok(())
+    }
+
+    /// Unlike `cdk import`, this also deploys the other changes of the stack. In a script, only these need an approval.
+    async fn deploy(&self, request: &mut Request, terminal: &Terminal) -> Result<Ended> {
+        if !self.yes && !terminal.can_ask() {
+            let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
+            if let Some(id) = planned.plan_id()
+                && planned.shown().iter().all(only_imports)
+                && saved_plans::reason(&planned).is_none()
+            {
+                return Box::pin(deploy_plan(request, id, terminal)).await;
+            }
+        }
+
+        let approver = Approver {
+            approval: Some(Approval::AnyChange),
+            is_agreed: self.yes,
+            is_installation_proven: false,
+        };
+        Box::pin(deploy(request, approver, terminal)).await
+    }
+}
+
+fn only_imports(plan: &StackView) -> bool {
+    plan.resources.iter().all(|resource| resource.is(Operation::Adopt))
+        && plan.published().all(|output| output.before.is_none())
+        && plan.settings.iter().all(|setting| setting.before.is_none())
+        && plan.moves.is_empty()
+}
+
+/// Returns the stack to which a mapping file belongs.
+fn only_stack(request: &Request) -> Result<String> {
+    let mut stacks = request.input.stacks.clone();
+    if let Some(app) = request.app.as_ref()
+        && stacks.is_empty()
+    {
+        stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
+    }
+    let error = || {
+        Error::of(Code::InvalidInput, "a mapping file applies to exactly one stack").hint("name that stack")
+    };
+    <[String; 1]>::try_from(stacks)
+        .map(|[stack]| stack.trim_start_matches('/').to_owned())
+        .map_err(|_| error())
+}
+
+/// Returns the ids by the logical ids, or what is wrong with the mapping. `types` are by the logical ids too.
+fn listed_ids<'m>(
+    mapping: &'m Value,
+    types: &BTreeMap<String, String>,
+) -> std::result::Result<Vec<(&'m String, String)>, String> {
+    const FORM: &str = r#"it must have the form {"LogicalId": {"BucketName": "files"}}"#;
+
+    let mut ids = Vec::new();
+    for (logical_id, parts) in mapping.as_object().ok_or(FORM)? {
+        let parts = parts.as_object().filter(|parts| parts.values().all(Value::is_string)).ok_or(FORM)?;
+
+        // The parts of an identifier have the order of the schema, whichever the file has.
+        let mut names: Vec<String> = parts.keys().cloned().collect();
+        if parts.len() > 1
+            && let Some(schema) = types.get(logical_id).and_then(|type_name| schema::lookup(type_name))
+        {
+            names = schema.primary_identifier.iter().map(ToString::to_string).collect();
+        }
+
+        let values: Option<Vec<&str>> = names.iter().map(|name| parts.get(name)?.as_str()).collect();
+        let values = values
+            .ok_or_else(|| format!("the mapping for `{logical_id}` must specify {}", names.join(" and ")))?;
+        ids.push((logical_id, values.join("|")));
+    }
+    Ok(ids)
+}
+
+/// Asks for the id of each resource that a deploy would create.
+async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<String, Value>> {
+    let planned = request.plan(terminal).await?.succeeded()?;
+    let mut ids = Map::new();
+    for plan in planned.shown() {
+        for resource in plan.resources.iter().filter(|resource| resource.is(Operation::Create)) {
+            let name = format!("{}:{}", plan.stack, resource.id);
+            let id = terminal
+                .ask(&format!("The id of {name} ({}), or leave empty to create it: ", resource.type_name))?;
+            ids.extend((!id.is_empty()).then(|| (name, json!(id))));
+        }
+    }
+    Ok(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_of_the_keys_in_a_mapping_does_not_matter() {
+        let types = [("Stage".to_owned(), "AWS::ApiGateway::Stage".to_owned())].into();
+        let id = |parts: Value| listed_ids(&json!({ "Stage": parts }), &types).map(|mut ids| ids.remove(0).1);
+
+        assert_eq!(id(json!({ "RestApiId": "a1", "StageName": "prod" })).unwrap(), "a1|prod");
+        assert_eq!(id(json!({ "StageName": "prod", "RestApiId": "a1" })).unwrap(), "a1|prod");
+        assert!(
+            id(json!({ "Name": "prod", "RestApiId": "a1" })).unwrap_err().contains("RestApiId and StageName")
+        );
+    }
+}

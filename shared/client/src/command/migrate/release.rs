@@ -1,0 +1,390 @@
+//! `release`.
+
+mod finish;
+mod summary;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_client::DeployedResource;
+use cdkd_client::{Client, Consumer, Error, InCloudFormation, Machine, Result};
+use cdkd_core::address::StackPath;
+use cdkd_core::input::execution::{StartDeploy, StartDestroy};
+use cdkd_core::input::options::Options;
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::release::{ACCEPTED_BY, Deployed, HandBack};
+use cdkd_core::revision::restore::LossReport;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use serde_json::json;
+
+use self::finish::finish_all;
+use self::summary::Summary;
+use crate::account::connect;
+use crate::config::Config;
+use crate::deploy::region_runs::{Dependencies, NamedStacks};
+use crate::deploy::saved_plans;
+use crate::deployed::{self, Existing, resources_of};
+use crate::migrate::adopt::{Confirmation, plan_and_run};
+use crate::screen::follow::follow;
+use crate::screen::show;
+use crate::screen::terminal::Terminal;
+
+#[derive(Args)]
+pub struct Release {
+    /// The names or the construct paths of the stacks. Stacks that import from each other must be released together
+    #[arg(required = true)]
+    pub stacks: Vec<String>,
+    /// Stops managing only this resource, which stays in AWS and is not returned to CloudFormation. For an old resource that is
+    /// waiting to be deleted, give its physical id
+    #[arg(long = "resource", value_name = "PATH | LOGICAL_ID | ID")]
+    resources: Vec<String>,
+    /// Releases the stacks even if other cdkd stacks import from them. Those stacks then import from CloudFormation
+    #[arg(long, conflicts_with = "resources")]
+    alone: bool,
+    /// Accepts that this custom resource gets a second `Create` request, or that the servers of this resource get different user
+    /// data
+    #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "resources")]
+    recreate: Vec<String>,
+    /// Shows only what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// The plan id that `--dry-run` printed. Needed if the installation requires a saved plan for these stacks
+    #[arg(long, value_name = "ID", conflicts_with = "resources")]
+    plan: Option<String>,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+    /// The region of the stacks, once they are found, if they have one in common.
+    #[arg(skip)]
+    region: Option<String>,
+}
+
+impl Release {
+    pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
+        if config.print && self.resources.is_empty() {
+            let message = "`--print` does not work with `release`, which needs too many commands";
+            return Err(Error::of(Code::InvalidInput, message)
+                .hint("`--dry-run` shows what it would do, and docs/guides/release.md describes its steps"));
+        }
+        let client = connect(config, terminal).await?;
+        let deployed = deployed::Deployed { client: &client, config, terminal };
+        if !self.resources.is_empty() {
+            NamedStacks { stacks: self.stacks, region: self.region } = deployed.find().await?;
+            return Box::pin(self.forget(client, config, terminal)).await;
+        }
+
+        let stacks = Box::pin(deployed.to_release()).await?;
+        NamedStacks { stacks: self.stacks, region: self.region } = NamedStacks::of(stacks.keys());
+        Box::pin(self.give_back(&client, stacks, terminal)).await
+    }
+
+    async fn give_back(&self, client: &Client, stacks: Dependencies, terminal: &Terminal) -> Result<()> {
+        let keys: Vec<RecordKey> = stacks.keys().cloned().collect();
+        check_records(client, &keys).await?;
+
+        let mut planned_records = BTreeMap::new();
+        let mut plans = Vec::new();
+        let mut on_record = Dependencies::new();
+        let mut obstacles = Vec::new();
+        for (key, needs) in stacks {
+            let records = client.records(&key).await?;
+            let of_stack = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
+            // An earlier try may have come so far that cdkd has forgotten the stack.
+            if !of_stack.is_empty() || !records.is_empty() {
+                on_record.insert(key.clone(), needs);
+            }
+            if !of_stack.is_empty() {
+                plans.extend(of_stack);
+                planned_records.insert(key, records);
+            } else if client.in_cloudformation(&key).await? == InCloudFormation::BeingAdopted {
+                terminal.print(&format!("{key}: the adoption is undone, and CloudFormation gets its template and its stack policy back"));
+            } else if self.dry_run && obstacles.is_empty() {
+                terminal.print(&format!("CloudFormation already manages the resources of {key}. Run the command without `--dry-run` to finish the release."));
+            }
+        }
+
+        let mut summaries = Vec::new();
+        for plan in &plans {
+            let summary = Summary::new(client, plan).await?;
+            terminal.print(&summary.text());
+            summaries.push(summary);
+        }
+
+        let plans: Vec<&HandBack> = plans.iter().collect();
+        let consumers = consumers(client, on_record.keys(), &keys).await?;
+        obstacles.extend(check_consumers(&consumers, self.alone, terminal).err());
+        obstacles.extend(refuse_producers(client, plans.iter().copied(), &keys).await.err());
+        obstacles.extend(client.obstacles_of_release(&plans, &self.recreate).await?);
+        summary::refuse(obstacles)?;
+
+        let forget = StartDestroy {
+            retain_all: true,
+            hand_over: !consumers.is_empty(),
+            plan_id: self.plan.clone(),
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDestroy::default()
+        };
+        let runs = Box::pin(self.runs_that_forget(client, &on_record, &forget, terminal)).await?;
+        if self.dry_run {
+            return Box::pin(rehearse(client, &plans, terminal)).await;
+        }
+        if !self.yes && !terminal.confirm(&summary::question(&self.stacks.join(", "), &summaries))? {
+            return Ok(());
+        }
+
+        let begin = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
+        client.import_stacks_recreating(&plans, &self.recreate, begin).await?;
+        for (key, planned) in &planned_records {
+            let now = client.records(key).await?;
+            if !now.is_empty() && now != *planned {
+                let message = format!("{key} was deployed while CloudFormation was importing its resources");
+                return Err(Error::of(Code::CannotRelease, message).hint("run the same command again"));
+            }
+        }
+
+        let mut attribute_stores = Vec::new();
+        for key in on_record.keys() {
+            attribute_stores
+                .extend(client.attribute_stores(key).await?.into_iter().map(|store| (store, &key.region)));
+        }
+        for run in runs {
+            let execution = client.start(Machine::Destroy, &json!(run)).await?;
+            follow(client, &execution, terminal).await?.succeeded()?;
+        }
+        Box::pin(finish_all(client, keys, terminal)).await?;
+
+        // CloudFormation may read them until it has the template of the app.
+        for (store, region) in attribute_stores {
+            if let Err(error) = client.delete_attribute_store(&store, region).await {
+                terminal.print(&format!("warning: {error}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the inputs of the runs that take the stacks off the record, if the rules of the installation allow them. There are
+    /// several only if one run could not tell in which region a name is meant.
+    async fn runs_that_forget(
+        &self,
+        client: &Client,
+        stacks: &Dependencies,
+        forget: &StartDestroy,
+        terminal: &Terminal,
+    ) -> Result<Vec<StartDestroy>> {
+        let mut on_record = BTreeSet::new();
+        if self.region.is_none() {
+            on_record.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
+        }
+        let found = Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record }.runs();
+        if found.len() > 1 && self.plan.is_some() {
+            let message = "`--plan` works in one region at a time, and these stacks are in several regions";
+            return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
+        }
+
+        let mut runs = Vec::new();
+        for NamedStacks { stacks, region } in found {
+            let mut run = StartDestroy { stacks, region, ..forget.clone() };
+            if let Some(id) = Box::pin(check_rules(client, &run, terminal)).await? {
+                self.check_saved_plan(&run, &id, terminal)?;
+                run.plan_id = Some(id);
+            }
+            runs.push(run);
+        }
+        Ok(runs)
+    }
+
+    /// Refuses a run that needs the saved plan with this id, unless somebody is there to confirm it.
+    fn check_saved_plan(&self, run: &StartDestroy, id: &str, terminal: &Terminal) -> Result<()> {
+        let message = format!("this installation changes {} only by a saved plan", run.stacks.join(", "));
+        if self.dry_run {
+            terminal.print(&format!("{message}: add `--plan {id}` to the command"));
+        } else if !saved_plans::can_be_confirmed(self.yes, terminal) {
+            let mut command =
+                NextCommand::release_named(self.stacks.iter().map(String::as_str), run.region.as_deref());
+            if self.alone {
+                command = command.alone();
+            }
+            for name in &self.recreate {
+                command = command.recreating(name);
+            }
+            return Err(saved_plans::refusal(&message, command.without_question(), Some(id)));
+        }
+        Ok(())
+    }
+
+    /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
+    async fn forget(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
+        let has_paths = self.resources.iter().any(|name| name.contains('/'));
+        let deployed = if has_paths {
+            resources_of(&client, &self.stacks, self.region.as_deref()).await
+        } else {
+            Vec::new()
+        };
+        // The run forgets by logical id, in all of its stacks.
+        let is_named = |resource: &&DeployedResource| {
+            resource.path.as_ref().is_some_and(|path| self.resources.contains(path))
+        };
+        for named in deployed.iter().filter(is_named) {
+            let has_same_id = |resource: &&DeployedResource| {
+                resource.address().logical_id() == named.address().logical_id()
+            };
+            if let Some(other) = deployed.iter().filter(has_same_id).find(|resource| !is_named(resource)) {
+                let message = format!(
+                    "`{}` cannot be released alone, because `{}` has the same logical id",
+                    named.name(),
+                    other.name()
+                );
+                return Err(Error::of(Code::InvalidInput, message)
+                    .hint("name both, or give one of them another id first"));
+            }
+        }
+        // A physical id may have slashes too.
+        let id_of = |name: &String| {
+            let found = deployed.iter().find(|resource| resource.path.as_ref() == Some(name));
+            found.map_or(name.clone(), |resource| resource.address().logical_id().into())
+        };
+        let input = StartDeploy {
+            redeploy: true,
+            stacks: self.stacks.clone(),
+            region: self.region.clone(),
+            forget: self.resources.iter().map(id_of).collect(),
+            options: Options { dry_run: self.dry_run, ..Options::default() },
+            started_by: show::person(&client.caller).to_owned(),
+            ..StartDeploy::default()
+        };
+        let question = format!("Forget {}?", self.resources.join(", "));
+        let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+        let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
+        ran.map_err(|error| {
+            // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
+            if error.is(Code::StackHasActiveImportsError) {
+                error.hint("remove the `Fn::ImportValue` from these stacks and deploy them, or destroy them; then run this again")
+            } else {
+                error
+            }
+        })
+    }
+}
+
+/// Ends a dry run with the checks that CloudFormation makes before an import.
+async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> Result<()> {
+    let mut obstacles = Vec::new();
+    for plan in plans {
+        match client.rehearse_import(plan).await {
+            // Somebody who may only read can still see the rest.
+            Err(error) if error.is(Code::AccessDenied) => {
+                terminal.warn(&format!("CloudFormation has not checked {}: {}", plan.key, error.message));
+            }
+            checked => obstacles.extend(checked.err()),
+        }
+    }
+    summary::refuse(obstacles)
+}
+
+/// Refuses a stack whose record is lost, or of which CloudFormation has a copy already.
+async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
+    // An earlier installation cannot tell. The run that forgets the stacks looks again.
+    let lost = client.lost_records().await.unwrap_or_default();
+    if let Some(LossReport { key, problem }) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
+        return Err(Error::of(Code::StateRecordLost, problem.describe(key)).hint(problem.hint(key)));
+    }
+
+    let twin = client.twins(keys).await?.into_iter().find(|twin| twin.shared.is_empty());
+    twin.map_or(Ok(()), |twin| Err(Error::of(Code::CannotRelease, twin.message()).hint(twin.hint())))
+}
+
+/// Refuses what the rules of the installation forbid, before CloudFormation imports anything. Returns the id of the plan if they
+/// ask for one.
+async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal) -> Result<Option<String>> {
+    let parameters =
+        client.installation().await?.map(|installation| installation.parameters).unwrap_or_default();
+    let is_set = |name: &&str| parameters.get(*name).is_some_and(|value| !value.is_empty());
+    if forget.stacks.is_empty() || !["SavedPlanStacks", "ReviewFunction"].iter().any(is_set) {
+        return Ok(None);
+    }
+    let execution =
+        client.start(Machine::Destroy, &json!(StartDestroy { dry_run: true, ..forget.clone() })).await?;
+    let planned = follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()?;
+    match planned.view.destroy.refusals.iter().find(|refusal| {
+        [Code::RefusedByRule, Code::PlanOutdated].iter().any(|code| refusal.code == code.name())
+    }) {
+        Some(refusal) => Err(refusal.clone().into()),
+        None => Ok(planned.plan_id().map(str::to_owned)),
+    }
+}
+
+/// Returns the stacks that import from those to release, and stay with cdkd.
+async fn consumers(
+    client: &Client,
+    released: impl Iterator<Item = &RecordKey>,
+    all: &[RecordKey],
+) -> Result<Vec<String>> {
+    let mut others = BTreeSet::new();
+    for key in released {
+        let (consumers, _) = client.consumers(key).await?;
+        for Consumer { stack, region, .. } in consumers {
+            // A stack without a record is one of CloudFormation, and goes on importing as before.
+            let record = client.record(&RecordKey::parse(&stack, &region)?).await;
+            // Nested stacks are released with their parents.
+            let (stack, _) = StackPath::split_stack_name(&stack);
+            let is_it = |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
+            let is_of_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
+            if is_of_cdkd && !all.iter().any(is_it) {
+                others.insert(stack.to_owned());
+            }
+        }
+    }
+    Ok(others.into_iter().collect())
+}
+
+/// Refuses to release stacks that have such consumers, unless they are to go `alone`.
+fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Result<()> {
+    if others.is_empty() {
+        return Ok(());
+    }
+    let message =
+        format!("these stacks import from the stacks that you are releasing: {}", others.join(", "));
+    if alone {
+        terminal.announce(&format!(
+            "{message}. CloudFormation does not protect the exports that they import until you deploy them with \
+             `imports: true` for their proxy stacks."
+        ));
+        return Ok(());
+    }
+    let hint = format!(
+        "release them together: add {}; or let them import from CloudFormation: add `--alone`",
+        others.join(" ")
+    );
+    Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message)
+        .hint(hint)
+        .detail(ACCEPTED_BY, "--alone")
+        .into())
+}
+
+/// Refuses to release stacks that import from others that stay with cdkd, because CloudFormation would not find the exports.
+async fn refuse_producers(
+    client: &Client,
+    plans: impl Iterator<Item = &HandBack>,
+    all: &[RecordKey],
+) -> Result<()> {
+    let deployed = plans.filter_map(|plan| Deployed::of_template(&plan.template));
+    let needs: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
+    for need in needs.iter().filter(|need| !all.contains(need)) {
+        match client.record(need).await {
+            // CloudFormation has it.
+            Err(error) if error.is(Code::StackNotFound) => {}
+            Err(error) => return Err(error),
+            Ok(_) => {
+                let message = format!("the stacks import from {need}, which would stay with cdkd");
+                let hint = if all.iter().any(|key| key.region == need.region) {
+                    format!("release them together: add {}", need.stack)
+                } else {
+                    format!("release it first: {}", NextCommand::release([need]))
+                };
+                return Err(Error::of(Code::CannotRelease, message).hint(hint));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! Gives the released stacks the templates of their app.
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
+use cdkd_core::name::RecordKey;
+
+use crate::screen::terminal::Terminal;
+
+/// Finishes the stacks, producers first. After a failure it goes on with all that do not import from that stack, because a stack
+/// that is not finished denies every update.
+pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Terminal) -> Result<()> {
+    let mut waiting = keys;
+    let mut failed = Vec::new();
+    let mut first_error = None;
+
+    loop {
+        let count = waiting.len();
+        for key in waiting.clone() {
+            terminal.status(&format!("updating {key} in CloudFormation with the app's template"));
+            let others: Vec<RecordKey> =
+                waiting.iter().chain(&failed).filter(|other| **other != key).cloned().collect();
+            let needs = client.finish_release(&key, &others).await;
+            terminal.clear();
+
+            match needs {
+                Ok(needs) if !needs.is_empty() => continue,
+                Ok(_) => terminal.print(&format!("{key} belongs to CloudFormation")),
+                Err(error) => {
+                    failed.push(key.clone());
+                    match first_error {
+                        None => first_error = Some(error),
+                        Some(_) => terminal.show_error(&error),
+                    }
+                }
+            }
+            waiting.retain(|other| *other != key);
+        }
+        if waiting.len() == count {
+            break;
+        }
+    }
+
+    if waiting.is_empty() {
+        return first_error.map_or(Ok(()), Err);
+    }
+    let names: Vec<&str> = waiting.iter().map(|key| key.stack.as_str()).collect();
+    let names = names.join(", ");
+    if let Some(error) = first_error {
+        terminal.warn(&format!(
+            "CloudFormation denies all updates of {names} until you run the same command again and it finishes their release"
+        ));
+        return Err(error);
+    }
+
+    let message = format!(
+        "CloudFormation has the resources of {names}, but cannot finish these stacks, because they import from each other in a cycle"
+    );
+    Err(Error::of(Code::CannotRelease, message)
+        .hint("remove one of the imports from the app, and run `cdk deploy`"))
+}

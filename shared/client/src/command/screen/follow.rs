@@ -1,0 +1,761 @@
+//! Follows a run, and shows what it does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::arn::execution_name;
+use cdkd_core::error::Cause;
+use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::render::plan::{Remarks, report_in};
+use cdkd_core::render::result::{OutputView, PlanView, ResultView, view};
+use cdkd_core::run::documents::config::StackOfLevel;
+use cdkd_core::run::documents::constructs::Constructs;
+use cdkd_core::run::documents::progress::{Progress, RunningStep};
+use cdkd_core::run::queue::line::WaitNotice;
+use cdkd_core::run::steps::apply::{Done, DoneStep, Work};
+use cdkd_core::run::steps::finish::{Ended as StackEnded, Outcome, StackResult};
+use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::{Document as _, Run};
+use cdkd_core::stack_plan::view::StackView;
+use cdkd_core::text::format_time;
+use cdkd_core::timestamp::Timestamp;
+use cdkd_core::{Code, NextCommand};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::deploy::approve::is_explained_by_plan;
+use crate::deploy::{cancel, saved_plans};
+use crate::screen::estimate::Estimates;
+use crate::screen::interrupt::Interrupts;
+use crate::screen::leave::{Follower, on_signal};
+use crate::screen::show;
+use crate::screen::terminal::{Color, Terminal, span, table};
+
+/// The time between two polls of a run that has just begun, and the longest one. All runs of an account share
+/// a quota of 10 polls per second (AWS Step Functions Developer Guide, "Service quotas",
+/// `DescribeExecution`).
+const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+/// The shortest time between two reads of the progress.
+const PROGRESS: Duration = Duration::from_millis(500);
+/// A run that shows no progress after this time may be waiting in line.
+const USUAL_START: Duration = Duration::from_secs(2);
+/// The time between two looks for stacks that have ended while others go on.
+const SURVEY: Duration = Duration::from_secs(5);
+/// From how many earlier runs the duration of this one is estimated.
+const EARLIER: i32 = 5;
+/// How many resources in progress are shown. The others are counted.
+const SHOWN: usize = 8;
+/// Without a terminal, a resource is shown only when it has ended, unless it takes longer than this. Some pipelines stop jobs
+/// that say nothing for long.
+const LONG: Duration = Duration::from_secs(20);
+
+/// A run that has ended.
+pub struct Ended {
+    /// The document `result.json`, or the response of the execution if it cannot be read.
+    pub result: Value,
+    pub view: ResultView,
+    /// The plan of a dry run as text.
+    pub plan: Option<String>,
+    /// Why the run has failed.
+    pub error: Option<Error>,
+    /// Whether the run is a destroy that leaves all resources in AWS.
+    pub retains_all: bool,
+}
+
+impl Ended {
+    pub fn new(result: Value, plan: Option<String>, error: Option<Error>) -> Self {
+        let view: ResultView = view(&result);
+        // Without the views, nobody would be asked about what the plan does.
+        let is_unreadable = view.shown.is_empty() && show::items(&result["shown"]).next().is_some();
+        let error = error.or_else(|| {
+            is_unreadable.then(|| {
+                Error::of(
+                    Code::InvalidInput,
+                    "this version of `cdkdctl` cannot read the plan of the installed cdkd",
+                )
+                .hint("use the `cdkdctl` of the installed version")
+            })
+        });
+        Self {
+            error: error.map(|error| error.with_errors_of(&view.stacks)),
+            view,
+            result,
+            plan,
+            retains_all: false,
+        }
+    }
+
+    /// Returns the views of the plans of a dry run.
+    pub fn shown(&self) -> &[StackView] {
+        &self.view.shown
+    }
+
+    pub fn plan_id(&self) -> Option<&str> {
+        self.view.output.plan_id.as_deref()
+    }
+
+    /// Returns the errors that a deploy would meet.
+    pub fn refusals(&self) -> Vec<Cause> {
+        self.view.output.refusals.clone()
+    }
+
+    pub fn remarks(&self, terminal: &Terminal) -> Remarks<'_> {
+        let ResultView { notices, warnings, output, .. } = &self.view;
+        let refusals = output.refusals.len();
+        let verbose = terminal.is_verbose();
+        Remarks { notices, warnings, refusals, plan_id: self.plan_id(), verbose }
+    }
+
+    /// Returns the plans of a deploy as text.
+    pub fn plan_text(&self, terminal: &Terminal) -> String {
+        self.text_with(self.remarks(terminal), terminal)
+    }
+
+    /// Does the same without the command that carries out the plan, because a question or a hint follows.
+    pub fn plan_to_approve(&self, terminal: &Terminal) -> String {
+        let mut notices = self.view.notices.clone();
+        notices.retain(|notice| !saved_plans::is_notice(notice));
+        self.text_with(Remarks { plan_id: None, notices: &notices, ..self.remarks(terminal) }, terminal)
+    }
+
+    /// The text that the run has written serves if the documents of its plans could not be read.
+    fn text_with(&self, remarks: Remarks<'_>, terminal: &Terminal) -> String {
+        let of_run = if self.shown().is_empty() { self.plan.clone() } else { None };
+        of_run.unwrap_or_else(|| report_in(self.shown(), remarks, terminal.width()))
+    }
+
+    /// Whether the run was only a plan, or was refused for what its plan would do.
+    fn leads_to_question(&self) -> bool {
+        self.error.as_ref().map_or(self.plan.is_some(), is_explained_by_plan)
+    }
+
+    /// Does the same for a destroy, whose notices say how to carry out its plan.
+    pub fn destroy_text(&self, terminal: &Terminal) -> Option<String> {
+        if self.shown().is_empty() {
+            return self.plan.clone();
+        }
+        Some(report_in(self.shown(), Remarks { plan_id: None, ..self.remarks(terminal) }, terminal.width()))
+    }
+
+    /// Returns the run if it has succeeded.
+    ///
+    /// # Errors
+    /// Returns the error of the run.
+    pub fn succeeded(self) -> Result<Self> {
+        match &self.error {
+            Some(error) => Err(error.clone()),
+            None => Ok(self),
+        }
+    }
+}
+
+/// Waits for the end of a run, and shows its progress in the meantime.
+///
+/// # Errors
+/// Fails if the person has ended the waiting, or if Step Functions does not answer. The error of the run is in the result.
+pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
+    follow_with(client, execution, Constructs::default(), terminal).await
+}
+
+/// Does the same as [`follow`] for a run whose own documents have no construct paths.
+pub async fn follow_with(
+    client: &Client,
+    execution: &str,
+    names: Constructs,
+    terminal: &Terminal,
+) -> Result<Ended> {
+    Box::pin(follow_as(Follower::Starter, client, execution, names, terminal)).await
+}
+
+/// Does the same as [`follow`] for a run that another command has started.
+pub async fn look_on(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
+    Box::pin(follow_as(Follower::Onlooker, client, execution, Constructs::default(), terminal)).await
+}
+
+async fn follow_as(
+    follower: Follower,
+    client: &Client,
+    execution: &str,
+    names: Constructs,
+    terminal: &Terminal,
+) -> Result<Ended> {
+    let name = execution_name(execution);
+    let folder = folder_of(execution);
+    terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
+    let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
+    let heading = Some(format!("run {}{kind}", show::short(name)));
+    let mut work = RunView { heading, constructs: names, ..RunView::default() };
+    if !terminal.is_for_tentative_run() {
+        work.print_heading(terminal);
+    }
+
+    let interrupts = Interrupts::catch();
+    let mut earlier = Some(tokio::spawn(earlier_runs(client.clone())));
+    let began = Instant::now();
+    let [shortest, longest] = INTERVALS;
+    let pause = || (began.elapsed() / 50).clamp(shortest, longest);
+    let wait = async {
+        let mut seen = Instant::now();
+        loop {
+            let next = tokio::time::sleep(pause());
+            if let Some(outcome) = client.poll_with_retries(execution, &mut seen).await? {
+                break Ok::<_, Error>(outcome);
+            }
+            next.await;
+        }
+    };
+    // The progress of many stacks takes long to read, and must not delay the end.
+    let show = async {
+        let mut surveyed = began;
+        loop {
+            if let Some(found) = earlier.take_if(|found| found.is_finished()) {
+                work.estimates = found.await.unwrap_or_default();
+            }
+            // Without the right to read the progress, the run is followed all the same.
+            let found = progress(client, &folder, &mut work).await.unwrap_or_default();
+            if found.is_empty() && began.elapsed() > USUAL_START {
+                work.note_wait(client, &folder).await;
+            }
+            if !found.is_empty() || work.waits_for.is_some() {
+                work.print_heading(terminal);
+            }
+            for note in work.notes.drain(..) {
+                terminal.note(&note);
+            }
+            for (stack, progress) in found {
+                work.update(&stack, progress, terminal);
+            }
+            if surveyed.elapsed() > SURVEY {
+                work.show_ended_stacks(client, &folder, terminal).await;
+                surveyed = Instant::now();
+            }
+            terminal.status(&work.status(began.elapsed(), terminal));
+            tokio::time::sleep(pause().max(PROGRESS)).await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = wait => outcome?,
+        error = on_signal(client, execution, follower, &interrupts, terminal) => return Err(error),
+        never = show => return never,
+    };
+    drop(interrupts);
+    terminal.clear();
+    let ended = read_result(client, &folder, &outcome).await;
+    if !ended.leads_to_question() {
+        work.print_heading(terminal);
+    }
+    if work.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
+        work.constructs.stacks.extend(constructs(client, &folder).await.stacks);
+    }
+    work.name_deleted_in_result(client, &folder, &ended.view.stacks).await;
+    // The last steps, and all of a quick run, were never in a document of the progress.
+    for line in work.last_news(&ended.view.stacks, terminal) {
+        terminal.row(&line);
+    }
+    Ok(ended)
+}
+
+/// Returns the folder of a run in the runs bucket.
+pub fn folder_of(execution: &str) -> String {
+    let name = execution_name(execution);
+    format!("runs/{}", Run::of_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
+}
+
+async fn constructs(client: &Client, folder: &str) -> Constructs {
+    let document = client.document(&format!("{folder}/constructs.json")).await.ok().flatten();
+    document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+}
+
+/// Reads what a run has left in the runs bucket.
+pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::Outcome) -> Ended {
+    let output: OutputView = view(&outcome.output);
+    let read = async |key: &str| client.document(key).await.ok().flatten();
+    let plan = match &output.plan {
+        Some(key) => read(key).await.map(|text| String::from_utf8_lossy(&text).into_owned()),
+        None => None,
+    };
+    let key = output.result.unwrap_or_else(|| format!("{folder}/result.json"));
+    let result = read(&key).await.and_then(|text| serde_json::from_slice(&text).ok());
+    let mut ended = Ended::new(result.unwrap_or_else(|| outcome.output.clone()), plan, outcome.error.clone());
+    if let Some(error) = &mut ended.error {
+        cancel::name_canceller(client, folder.trim_start_matches("runs/"), error).await;
+    }
+    Ended { retains_all: outcome.input["retainAll"] == true, ..ended }
+}
+
+/// Reads how long steps took in earlier runs.
+async fn earlier_runs(client: Client) -> Estimates {
+    let runs = client.executions(Machine::Deploy, EARLIER).await.unwrap_or_default();
+    let mut results = Vec::new();
+    for run in runs.iter().filter(|run| !run.is_at_work()) {
+        let document = client.document(&format!("runs/{}/result.json", run.name())).await.ok().flatten();
+        results.extend(document.and_then(|text| serde_json::from_slice(&text).ok()));
+    }
+    Estimates::from_results(&results)
+}
+
+/// Returns the document `run.json` of a run, once it has selected its stacks.
+async fn config_of_run(client: &Client, folder: &str) -> Result<Option<Value>> {
+    let run = client.document(&format!("{folder}/run.json")).await?;
+    Ok(run.and_then(|text| serde_json::from_slice(&text).ok()))
+}
+
+fn stacks_in(config: &Value) -> Option<Vec<StackOfLevel>> {
+    Vec::<Vec<StackOfLevel>>::deserialize(&config["levels"]).ok().map(|levels| levels.concat())
+}
+
+/// Returns the stacks of a run, once it has selected them.
+pub async fn stacks_of_run(client: &Client, folder: &str) -> Result<Option<Vec<StackOfLevel>>> {
+    Ok(config_of_run(client, folder).await?.as_ref().and_then(stacks_in))
+}
+
+/// Returns the alarms that a run watches, if it does.
+fn watched_alarms(config: &Value) -> Option<RollbackTriggers> {
+    if config["run"]["dryRun"] == true {
+        return None;
+    }
+    RollbackTriggers::deserialize(&config["task"]["deploy"]["review"]["triggers"]).ok()
+}
+
+/// Says why a deploy will go on after its last step, if it watches alarms.
+fn note_on_alarms(config: &Value) -> Option<String> {
+    let minutes = watched_alarms(config)?.monitoring_time_minutes;
+    let time = span(Duration::from_mins(minutes.into()));
+    (minutes > 0)
+        .then(|| format!("after making its changes, the deploy monitors its rollback alarms for {time}"))
+}
+
+/// Returns the warnings that a run has written down before its first change, once it has. They name what an alarm cannot undo.
+async fn warnings_of_plan(client: &Client, folder: &str) -> Result<Option<Vec<String>>> {
+    let Some(document) = client.document(&format!("{folder}/prepared.json")).await? else { return Ok(None) };
+    let stacks = serde_json::from_slice::<Prepared>(&document).map(|prepared| prepared.stacks);
+    let warnings = stacks.unwrap_or_default().into_values().flat_map(|stack| stack.warnings);
+    Ok(Some(warnings.map(|warning| format!("warning: {warning}")).collect()))
+}
+
+/// Returns a line for each step of a run that has ended. Of a stopped run, only its progress may have them.
+pub async fn steps_of_ended(
+    client: &Client,
+    folder: &str,
+    ended: &Ended,
+    terminal: &Terminal,
+) -> Vec<String> {
+    let mut view = RunView::default();
+    let progress = progress(client, folder, &mut view).await.unwrap_or_default();
+    view.name_deleted_in_result(client, folder, &ended.view.stacks).await;
+    // These lines are results, which have other colors than the progress.
+    let terminal = &terminal.for_results();
+    let mut lines = view.last_news(&ended.view.stacks, terminal);
+    if ended.error.is_some() {
+        for (stack, progress) in &progress {
+            lines.extend(
+                view.ended(stack, &progress.ended, &progress.failed, terminal)
+                    .into_iter()
+                    .map(|(_, line)| line),
+            );
+        }
+    }
+    lines
+}
+
+/// Reads what the run does in each of its stacks.
+async fn progress(client: &Client, folder: &str, view: &mut RunView) -> Result<Vec<(String, Progress)>> {
+    let RunView { stacks, constructs: names, notes, awaits_warnings, .. } = view;
+    if stacks.is_none() {
+        let config = config_of_run(client, folder).await?;
+        notes.extend(config.as_ref().and_then(note_on_alarms));
+        *awaits_warnings = config.as_ref().and_then(watched_alarms).is_some();
+        let run = config.as_ref().and_then(stacks_in);
+        if run.is_some() {
+            names.stacks.extend(constructs(client, folder).await.stacks);
+        }
+        *stacks =
+            run.map(|run| run.iter().map(|stack| format!("{}/{}", stack.stack, stack.region)).collect());
+    }
+    if *awaits_warnings && let Some(warnings) = warnings_of_plan(client, folder).await? {
+        notes.extend(warnings);
+        *awaits_warnings = false;
+    }
+    let mut found = Vec::<(String, Progress)>::new();
+    for stack in stacks.iter().flatten() {
+        let document = client.document(&format!("{folder}/{stack}/progress.json")).await?;
+        found.extend(document.and_then(|text| Some((stack.clone(), serde_json::from_slice(&text).ok()?))));
+    }
+    for (stack, progress) in &found {
+        let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
+        let mut deleted = deleted_ids(&progress.ended, &progress.failed);
+        deleted.extend(running.map(|step| step.address.as_str()));
+        view.name_deleted(client, folder, stack, &deleted).await;
+    }
+    Ok(found)
+}
+
+/// Returns the logical ids of the resources that these steps have deleted, or have failed to delete.
+fn deleted_ids<'s>(done: &'s [DoneStep], failed: &'s [DoneStep]) -> Vec<&'s str> {
+    let deletes = done.iter().chain(failed).filter(|step| step.operation == Work::Delete);
+    deletes.map(|step| step.logical_id.as_str()).collect()
+}
+
+/// What a run has done so far.
+#[derive(Default)]
+struct RunView {
+    /// The line with the id of the run, until it is printed.
+    heading: Option<String>,
+    /// The folders of the stacks, once they are known.
+    stacks: Option<Vec<String>>,
+    /// What has yet to be said about the run as a whole.
+    notes: Vec<String>,
+    /// Whether the run watches alarms, and has not said yet what they cannot undo.
+    awaits_warnings: bool,
+    progress: BTreeMap<String, Progress>,
+    estimates: Estimates,
+    constructs: Constructs,
+    /// What was printed last about the run that this one waits for.
+    waits_for: Option<WaitNotice>,
+    /// The stacks whose plans were read for the construct paths of deleted resources.
+    read_plans: BTreeSet<String>,
+    /// The steps whose end was printed, as stack, logical id and start.
+    printed: BTreeSet<(String, String, Timestamp)>,
+    /// The steps of which a line has said that they take long, in the same form, and whether they were waiting for a service.
+    announced: BTreeSet<(String, String, Timestamp, bool)>,
+    /// The resources that the run has replaced, as stack and logical id.
+    replaced: BTreeSet<(String, String)>,
+    /// The stacks whose end was seen.
+    ended_stacks: BTreeSet<String>,
+}
+
+impl RunView {
+    fn print_heading(&mut self, terminal: &Terminal) {
+        if let Some(heading) = self.heading.take() {
+            terminal.note(&terminal.paint(Color::Gray, &heading));
+        }
+    }
+
+    /// Says for whom the run waits in line, if that is news.
+    async fn note_wait(&mut self, client: &Client, folder: &str) {
+        let Ok(Some(document)) = client.document(&format!("{folder}/{}", WaitNotice::NAME)).await else {
+            return;
+        };
+        let Ok(notice) = WaitNotice::decode(&document) else { return };
+
+        if self.waits_for.as_ref() != Some(&notice) {
+            self.notes.push(format!("waiting in line: {}", notice.reason));
+            self.waits_for = Some(notice);
+        }
+    }
+
+    /// Prints the steps of stacks that were too quick to report progress, and says which stacks are live while others go on.
+    async fn show_ended_stacks(&mut self, client: &Client, folder: &str, terminal: &Terminal) {
+        let stacks = self.stacks.clone().filter(|stacks| stacks.len() > 1).unwrap_or_default();
+
+        for stack in stacks {
+            if self.ended_stacks.contains(&stack) {
+                continue;
+            }
+            let read =
+                async |name: &str| client.document(&format!("{folder}/{stack}/{name}")).await.ok().flatten();
+
+            if let Some(ended) = read(StackEnded::NAME).await.and_then(|text| StackEnded::decode(&text).ok())
+            {
+                self.print_steps(
+                    client,
+                    folder,
+                    &stack,
+                    [&ended.report.steps, &ended.report.failed],
+                    terminal,
+                )
+                .await;
+                if ended.summary.outcome == Outcome::Deployed {
+                    terminal.row(&format!(
+                        "{}  {}",
+                        name_of(&stack),
+                        terminal.paint(Color::Green, "is live")
+                    ));
+                }
+                self.ended_stacks.insert(stack);
+            } else if let Some(done) = read(&Done::name(0)).await.and_then(|text| Done::decode(&text).ok()) {
+                self.print_steps(client, folder, &stack, [&done.steps, &done.failed], terminal).await;
+            }
+        }
+    }
+
+    async fn print_steps(
+        &mut self,
+        client: &Client,
+        folder: &str,
+        stack: &str,
+        [done, failed]: [&[DoneStep]; 2],
+        terminal: &Terminal,
+    ) {
+        self.name_deleted(client, folder, stack, &deleted_ids(done, failed)).await;
+        if !done.is_empty() || !failed.is_empty() {
+            self.print_heading(terminal);
+        }
+        for (_, line) in self.ended(stack, done, failed, terminal) {
+            terminal.row(&line);
+        }
+    }
+
+    /// Reads the construct paths of deleted resources from the plan of their stack. A plan is large, so it is read only if a path
+    /// is missing, and only once.
+    async fn name_deleted(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
+        let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
+        // Templates that CDK has not written have no paths to find.
+        if !lacks_path || self.constructs.stacks.is_empty() || self.read_plans.contains(stack) {
+            return;
+        }
+        let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
+        let plan: PlanView = document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        self.constructs.add_paths(stack, plan.deleted_paths);
+        // The end of the run may cancel the read, so the plan counts as read only now.
+        self.read_plans.insert(stack.to_owned());
+    }
+
+    /// Does the same for the stacks in `result.json`.
+    async fn name_deleted_in_result(&mut self, client: &Client, folder: &str, stacks: &[StackResult]) {
+        for StackResult { summary, steps, failed, .. } in stacks {
+            let stack = format!("{}/{}", summary.stack, summary.region);
+            let deleted = deleted_ids(steps.as_deref().unwrap_or_default(), failed);
+            self.name_deleted(client, folder, &stack, &deleted).await;
+        }
+    }
+
+    /// Takes what `progress.json` of a stack says, and prints what is new.
+    fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
+        for line in self.news(stack, &progress, now(), terminal) {
+            terminal.row(&line);
+        }
+        self.progress.insert(stack.to_owned(), progress);
+    }
+
+    /// Returns a line for each step that has ended since the last call. If there is no other way to see that a step takes
+    /// long, there is a line for that, too.
+    fn news(&mut self, stack: &str, progress: &Progress, now: Timestamp, terminal: &Terminal) -> Vec<String> {
+        let ended = self.ended(stack, &progress.ended, &progress.failed, terminal);
+        let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
+        let is_hidden = !terminal.is_interactive();
+        let takes_long = |step: &&RunningStep| step.awaits_service || now.since(step.started) > LONG;
+        for step in progress.running.iter().filter(|step| is_hidden && takes_long(step)) {
+            if self.announced.insert((
+                stack.to_owned(),
+                step.address.to_string(),
+                step.started,
+                step.awaits_service,
+            )) {
+                let of_type = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+                let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation));
+                let name = name_of(stack);
+                let resource = self.constructs.name(stack, &step.address);
+                let outlook = awaited(step).unwrap_or_else(|| format!("takes about {takes}"));
+                lines.push(format!("{name}  working on {resource}{of_type}, which {outlook}"));
+            }
+        }
+        lines
+    }
+
+    /// Returns a line for each of these steps that was not printed yet, with the time of its end.
+    fn ended(
+        &mut self,
+        stack: &str,
+        done: &[DoneStep],
+        failed: &[DoneStep],
+        terminal: &Terminal,
+    ) -> Vec<(Timestamp, String)> {
+        let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
+        let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
+        steps.sort_by_key(|(step, _)| step.ended_at());
+        let new = steps.into_iter().filter(|(step, _)| {
+            self.printed.insert((stack.to_owned(), step.logical_id.clone(), step.started_at()))
+        });
+        new.filter_map(|(step, has_failed)| {
+            let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
+            let place = (stack.to_owned(), step.logical_id.clone());
+            match step.operation {
+                Work::Replace => drop(self.replaced.insert(place)),
+                // This is the old resource, or the new one in a rollback.
+                Work::Delete if self.replaced.contains(&place) => resource.push_str(" (the unused copy)"),
+                _ => {}
+            }
+            Some((step.ended_at(), line(name_of(stack), &resource, step, has_failed, terminal)?))
+        })
+        .collect()
+    }
+
+    /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
+    fn last_news(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
+        let mut lines = Vec::new();
+        for StackResult { summary, steps, failed, .. } in stacks {
+            let name = format!("{}/{}", summary.stack, summary.region);
+            lines.extend(self.ended(&name, steps.as_deref().unwrap_or_default(), failed, terminal));
+        }
+        lines.sort_by_key(|(ended, _)| *ended);
+        lines.into_iter().map(|(_, line)| line).collect()
+    }
+
+    /// Describes what is done at the moment: the resources in progress, the oldest at the top, and how far
+    /// the run is.
+    fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
+        let now = now();
+        let steps = self
+            .progress
+            .iter()
+            .flat_map(|(stack, progress)| progress.running.iter().map(move |step| (stack, step)));
+        let mut running: Vec<_> = steps.collect();
+        running.sort_by_key(|(_, step)| step.started);
+        let rows: Vec<Vec<String>> = running
+            .iter()
+            .take(SHOWN)
+            .map(|(stack, step)| {
+                let type_name = step.type_name.as_deref();
+                let about = self.estimates.step(type_name, step.operation);
+                let took = now.since(step.started);
+                // Nobody needs to know that three seconds are almost over.
+                let time = if about.as_secs() > 9 {
+                    format!("{} of about {}", span(took), span(about))
+                } else {
+                    span(took)
+                };
+                let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
+                let name = self.constructs.name(stack, &step.address);
+                let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
+                if let Some(awaited) =
+                    awaited(step).filter(|_| step.awaits_service || took > about.max(SURVEY))
+                {
+                    resource = format!("{resource}  {awaited}");
+                }
+                vec![String::new(), doing.to_owned(), time, resource]
+            })
+            .collect();
+        let others = match running.len().checked_sub(SHOWN) {
+            Some(count @ 1..) => format!("  and {count} more\n"),
+            _ => String::new(),
+        };
+        let sum = |count: fn(&Progress) -> usize| self.progress.values().map(count).sum::<usize>();
+        let done = sum(|progress| progress.done);
+        let left = sum(|progress| progress.left);
+        let last = if done + left == 0 {
+            format!("running for {}", span(elapsed))
+        } else {
+            let rest = self.progress.values().map(|progress| self.estimates.left(progress, now)).max();
+            let rest = rest.unwrap_or_default();
+            let rest =
+                if rest.as_secs() > 9 { format!(", about {} left", span(rest)) } else { String::new() };
+            format!("{done} of {} steps done after {}{rest}", done + left, span(elapsed))
+        };
+        table(&rows) + &others + &terminal.paint(Color::Gray, &last)
+    }
+}
+
+/// Says what a step waits for, if no estimate can tell when it ends.
+fn awaited(step: &RunningStep) -> Option<String> {
+    if step.awaits_service {
+        return Some("waits for AWS to finish a change that cannot be cancelled".to_owned());
+    }
+    if let Some(deadline) = step.deadline {
+        return Some(format!(
+            "waits for its handler to respond until {}; to stop waiting, run {}",
+            format_time(deadline),
+            NextCommand::cancel(None)
+        ));
+    }
+    matches!(step.operation, None | Some(Work::Recover))
+        .then(|| "waits for AWS to finish an earlier request".to_owned())
+}
+
+pub fn now() -> Timestamp {
+    Timestamp::EPOCH + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns the name of a stack from `name/region`.
+fn name_of(stack: &str) -> &str {
+    stack.split('/').next().unwrap_or(stack)
+}
+
+/// Returns the words for an operation: what it has done, what it could not do, and what it is doing. Those that only change
+/// the record have none.
+const fn words(operation: Work) -> Option<(&'static str, &'static str, &'static str)> {
+    match operation {
+        Work::Create => Some(("created", "create", "creating")),
+        Work::Adopt => Some(("adopted", "adopt", "adopting")),
+        Work::Update => Some(("updated", "update", "updating")),
+        Work::Replace => Some(("replaced", "replace", "replacing")),
+        Work::Delete => Some(("deleted", "delete", "deleting")),
+        Work::Restore => Some(("restored", "restore", "restoring")),
+        Work::Recover => Some(("finished", "finish", "finishing")),
+        Work::Note | Work::Retain => None,
+    }
+}
+
+/// Says in a line what a step has done. Returns `None` if it has only changed the record.
+fn line(
+    stack: &str,
+    resource: &str,
+    step: &DoneStep,
+    has_failed: bool,
+    terminal: &Terminal,
+) -> Option<String> {
+    let (past, present, _) = words(step.operation)?;
+    // Columns of the same width stand at the front, because rows are printed one by one.
+    let did = if has_failed {
+        terminal.paint(Color::Red, &format!("could not {present}"))
+    } else {
+        terminal.paint(Color::Green, &format!("{past:8}"))
+    };
+    let type_name = terminal.paint(Color::Gray, step.type_name.as_deref().unwrap_or_default());
+    let took = if step.milliseconds < 10_000 {
+        format!("{}.{} s", step.milliseconds / 1000, step.milliseconds % 1000 / 100)
+    } else {
+        span(step.duration())
+    };
+    Some(format!("{stack}  {did}  {took:>6}  {resource}  {type_name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn step(id: &str, operation: &str, started: i64, milliseconds: i64) -> Value {
+        json!({
+            "logicalId": id, "operation": operation, "type": "AWS::SQS::Queue", "physicalId": id, "started": started,
+            "milliseconds": milliseconds,
+        })
+    }
+
+    #[test]
+    fn each_step_is_told_once() {
+        let mut view = RunView::default();
+        let plain = Terminal::plain();
+        let progress = |document: Value| serde_json::from_value::<Progress>(document).unwrap();
+        let running = json!([{ "logicalId": "Db", "type": "AWS::RDS::DBInstance", "operation": "create", "since": "", "started": 0 }]);
+        let first = progress(json!({
+            "execution": "e", "done": 2, "left": 1, "running": running, "waiting": [],
+            "ended": [step("B", "create", 5, 1250), step("A", "note", 4, 1)], "failed": [step("C", "update", 6, 61_000)],
+        }));
+        let told = [
+            "Web  created    1.2 s  B  AWS::SQS::Queue",
+            "Web  could not update  1 min 1 s  C  AWS::SQS::Queue",
+        ];
+        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(1000), &plain), told);
+        let long = ["Web  working on Db (AWS::RDS::DBInstance), which takes about 5 min 39 s"];
+        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(30_000), &plain), long);
+        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(60_000), &plain), [""; 0]);
+
+        let stacks = json!([
+            {"stack": "Net", "region": "eu-west-1", "outcome": "deployed", "steps": [step("E", "delete", 90, 80)]},
+            {"stack": "Web", "region": "eu-west-1", "outcome": "deployed", "steps": [step("B", "create", 5, 1250), step("D", "delete", 9, 80)]},
+        ]);
+        let told = ["Web  deleted    0.0 s  D  AWS::SQS::Queue", "Net  deleted    0.0 s  E  AWS::SQS::Queue"];
+        assert_eq!(
+            view.last_news(&serde_json::from_value::<Vec<StackResult>>(stacks).unwrap(), &plain),
+            told
+        );
+
+        view.progress.insert("Web/eu-west-1".to_owned(), first);
+        let shown = view.status(Duration::from_secs(62), &plain);
+        assert!(shown.contains("  Db  AWS::RDS::DBInstance\n"), "{shown}");
+        assert!(shown.ends_with("2 of 3 steps done after 1 min 2 s"), "{shown}");
+    }
+}

@@ -1,0 +1,123 @@
+//! Decides what becomes of a run when the command that follows it is interrupted.
+
+use std::io::IsTerminal as _;
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::arn::execution_name;
+use cdkd_core::run::Document as _;
+use cdkd_core::run::documents::config::StackOfLevel;
+use cdkd_core::run::queue::line::WaitNotice;
+use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::{Code, NextCommand};
+
+use crate::screen::follow::{folder_of, stacks_of_run};
+use crate::screen::interrupt::Interrupts;
+use crate::screen::show;
+use crate::screen::terminal::Terminal;
+
+/// What a command has to do with the run that it follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Follower {
+    Starter,
+    Onlooker,
+}
+
+/// Returns when a signal has ended the following of a run.
+pub async fn on_signal(
+    client: &Client,
+    execution: &str,
+    follower: Follower,
+    interrupts: &Interrupts,
+    terminal: &Terminal,
+) -> Error {
+    // A runner cancels a job with either signal. Its run must not deploy an hour later, when nobody looks.
+    let is_job = follower == Follower::Starter && !terminal.can_ask();
+    let terminations = is_job.then(Interrupts::catch_termination);
+    let terminated = async || match &terminations {
+        Some(terminations) => terminations.pressed().await,
+        None => std::future::pending().await,
+    };
+
+    loop {
+        let is_terminated = tokio::select! {
+            () = interrupts.pressed() => false,
+            () = terminated() => true,
+        };
+        if !is_terminated {
+            interrupts.let_next_end_command();
+        }
+        let has_left = is_job && leave_line(client, execution, terminal).await;
+
+        if let Some(terminations) = terminations.as_ref().filter(|_| is_terminated) {
+            terminations.end_command();
+        }
+        if has_left {
+            return Error::of(Code::Cancelled, "the run was removed from the queue, and changed nothing");
+        }
+        if let Err(error) = ask(client, execution, interrupts, terminal).await {
+            return error;
+        }
+    }
+}
+
+/// Stops a run if it waits in line, and says whether it did.
+async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bool {
+    let folder = folder_of(execution);
+    let stop = async {
+        if client.document(&format!("{folder}/{}", WaitNotice::NAME)).await?.is_none() {
+            return Ok(false);
+        }
+        let stacks = stacks_of_run(client, &folder).await?.unwrap_or_default();
+        if has_begun(client, &folder, &stacks).await? {
+            return Ok(false);
+        }
+        client.stop(execution).await.map(|()| true)
+    };
+
+    stop.await.unwrap_or_else(|error: Error| {
+        terminal.announce(&format!("warning: the run may still be queued: {}", error.message));
+        false
+    })
+}
+
+/// Whether a run has locked any of its stacks.
+pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -> Result<bool> {
+    for StackOfLevel { stack, region, .. } in stacks {
+        if client.document(&format!("{folder}/{stack}/{region}/{}", Begun::NAME)).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Asks whether a run is to be ended, or only the waiting. Returns if the waiting goes on.
+async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal: &Terminal) -> Result<()> {
+    let name = show::short(execution_name(execution));
+    let goes_on = || {
+        Error::of(Code::StillRunning, "the run continues").hint(format!(
+            "{} shows its progress again, and {} cancels it",
+            NextCommand::logs(name),
+            NextCommand::cancel(Some(name))
+        ))
+    };
+    if !std::io::stdin().is_terminal() {
+        return Err(goes_on());
+    }
+
+    let can_undo = execution.contains(":cdkd-deploy:");
+    let undo = if can_undo { "cancel and roll back (c), " } else { "" };
+    match terminal
+        .ask(&format!(
+            "Stop the run without a rollback (s), {undo}leave it running (l, Ctrl-C), or wait (Enter)? "
+        ))?
+        .as_str()
+    {
+        "s" => client.stop(execution).await,
+        "c" if can_undo => client.cancel(execution).await,
+        "l" => Err(goes_on()),
+        _ => {
+            interrupts.catch_again();
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,367 @@
+//! Describes runs and plans for people.
+
+use cdkd_core::arn::Arn;
+use cdkd_core::assembly::manifests::automatic_output::is_automatic;
+use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
+use cdkd_core::render::result::{ResultView, view};
+use cdkd_core::run::rollback::way_back::WayBack;
+use cdkd_core::run::steps::finish::{Outcome, StackResult};
+use cdkd_core::stack_plan::Counts;
+use cdkd_core::text::{format_time, one_line};
+use cdkd_core::timestamp::Timestamp;
+use serde_json::{Value, json};
+
+use crate::screen::follow::Ended;
+use crate::screen::terminal::{Color, Terminal, span, table};
+
+/// The JSON of a command that has needed no run.
+pub const NO_STACKS: &str = r#"{"stacks": []}"#;
+
+/// How many stacks are named, before only their number is shown.
+const LISTED: usize = 10;
+
+/// Returns the items of a list. Anything else has none.
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Describes what a run has done, for people or as JSON.
+pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
+    if as_json {
+        return format!("{:#}", ended.result);
+    }
+    let was_stopped = ended.error.as_ref().is_some_and(|error| error.code == "ABORTED");
+    summary_of(&ended.view, RunFacts { was_stopped, retains_all: ended.retains_all }, terminal)
+}
+
+/// Describes each stack in a line, with its outputs below. The warnings come first, so that the result is last.
+pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
+    summary_of(result, RunFacts::default(), terminal)
+}
+
+/// The facts about a run that change the words for its outcomes.
+#[derive(Clone, Copy, Default)]
+struct RunFacts {
+    was_stopped: bool,
+    retains_all: bool,
+}
+
+fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String {
+    let mut lines = Vec::new();
+    let warnings = [result.warnings.clone(), result.warnings_of_retained()].concat();
+    for (sentences, word) in [(&result.notices, "notice"), (&warnings, "warning")] {
+        let word = terminal.paint_result(Color::Yellow, word);
+        lines.extend(
+            sentences.iter().map(|sentence| terminal.fit_result(&format!("{word}: {sentence}")) + "\n"),
+        );
+    }
+
+    let waiting = result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
+    for StackResult { summary, account, outputs, .. } in &result.stacks {
+        let words = match summary.outcome {
+            Outcome::NotStarted if waiting > LISTED => continue,
+            Outcome::Failed if run.was_stopped => "stopped",
+            outcome => outcome.in_words_of_run(run.retains_all),
+        };
+        let outcome = terminal.paint_result(color_of(summary.outcome), words);
+        let counts = counts_in_words(&summary.counts.unwrap_or_default());
+        let account = account.as_ref().map(|account| format!("{account} ")).unwrap_or_default();
+        lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
+        lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
+    }
+    if waiting > LISTED {
+        let words = terminal.paint_result(Color::Yellow, Outcome::NotStarted.in_words());
+        lines.push(format!("{waiting} stacks: {words}\n"));
+    }
+    lines.concat()
+}
+
+/// Returns a line for each output. Those that CDK has made for other stacks are left out, unless all are asked for.
+pub fn output_lines<'o>(
+    outputs: impl Iterator<Item = (&'o String, &'o Value)>,
+    terminal: &Terminal,
+) -> impl Iterator<Item = String> {
+    let shown = outputs.filter(|(name, _)| terminal.is_verbose() || !is_automatic(name));
+    shown.map(|(name, value)| one_line(&format!("{name} = {}", plain(value))).into_owned())
+}
+
+const fn color_of(outcome: Outcome) -> Color {
+    match outcome {
+        Outcome::Deployed
+        | Outcome::Unchanged
+        | Outcome::Destroyed
+        | Outcome::Planned
+        | Outcome::Published => Color::Green,
+        Outcome::RolledBack | Outcome::Failed => Color::Red,
+        Outcome::NotStarted | Outcome::DeletesPending | Outcome::Unknown => Color::Yellow,
+    }
+}
+
+/// Says in parentheses how many resources each operation has changed. Operations that change only the record are left out.
+fn counts_in_words(counts: &Counts) -> String {
+    let all = [
+        (counts.create, "created"),
+        (counts.adopt, "adopted"),
+        (counts.r#move, "moved"),
+        (counts.update, "updated"),
+        (counts.replace, "replaced"),
+        (counts.delete, "deleted"),
+        (counts.retain, "retained"),
+        (counts.unchanged, "unchanged"),
+    ];
+    let parts: Vec<String> =
+        all.iter().filter(|(count, _)| *count > 0).map(|(count, done)| format!("{count} {done}")).collect();
+    if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
+}
+
+/// Returns the outputs of all stacks by stack, as `cdk deploy --outputs-file` writes them.
+pub fn outputs_of_stacks(result: &ResultView) -> Value {
+    let of_stack = |stack: &StackResult| {
+        Some((stack.summary.stack.to_string(), stack.outputs.clone().filter(|outputs| !outputs.is_empty())?))
+    };
+    result.stacks.iter().filter_map(of_stack).collect()
+}
+
+/// Returns a text as it is, and anything else as JSON.
+pub fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Colors the lines of a plan by what they say about a resource.
+pub fn colored_plan(plan: &str, terminal: &Terminal) -> String {
+    colored_lines(plan, |color, line| terminal.paint_result(color, line))
+}
+
+pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> String {
+    let colored = plan.lines().map(|line| {
+        let color = match line.trim_start().chars().next() {
+            _ if !line.starts_with(' ') => Color::Bold,
+            Some('+' | '>') => Color::Green,
+            Some('~') => Color::Yellow,
+            Some('-' | '±' | '!') => Color::Red,
+            _ => return line.to_owned(),
+        };
+        if line.is_empty() { String::new() } else { paint(color, line) }
+    });
+    colored.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the name of a user or a role with its session, from the ARN.
+pub fn person(caller: &str) -> &str {
+    let name = Arn::parse(caller).map_or(caller, |arn| arn.resource);
+    name.split_once('/').map_or(name, |(_, name)| name)
+}
+
+/// Returns the beginning of the name that Step Functions has given to a run, and any other name in full.
+pub fn short(run: &str) -> &str {
+    let is_uuid = run.len() == 36 && run.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    if is_uuid { run.split('-').next().unwrap_or(run) } else { run }
+}
+
+/// Names the run of a rollback as the screens do.
+pub fn with_short_run(way_back: WayBack) -> WayBack {
+    match way_back {
+        WayBack::Rollback { stacks, before } => {
+            WayBack::Rollback { stacks, before: short(&before).to_owned() }
+        }
+        WayBack::Destroy { .. } => way_back,
+    }
+}
+
+/// A run as the command `runs` lists it. The times are seconds since 1970.
+pub struct RunRow {
+    pub name: String,
+    pub machine: &'static str,
+    pub started: i64,
+    pub ended: Option<i64>,
+    pub input: Value,
+    /// How it has ended: its outcome, or the name of its error.
+    pub result: String,
+}
+
+/// Describes runs in a table, or as JSON.
+pub fn runs(rows: &[RunRow], as_json: bool) -> String {
+    if as_json {
+        let rows = rows.iter().map(|row| {
+            json!({
+                "name": row.name, "machine": row.machine, "started": row.started, "ended": row.ended,
+                "startedBy": row.input["startedBy"], "stacks": row.input["stacks"], "result": row.result,
+            })
+        });
+        return format!("{:#}", rows.collect::<Value>());
+    }
+    let cells = |row: &RunRow| {
+        let StartDeploy { stacks, plan_id, options, started_by, adopt, rollback_to, .. } = view(&row.input);
+        let stacks = if stacks.len() > LISTED { vec![format!("{} stacks", stacks.len())] } else { stacks };
+        let stacks = match plan_id {
+            Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
+            Some(id) => format!("{} (plan {id:.8})", stacks.join(" ")),
+            None if stacks.is_empty() => "all stacks".to_owned(),
+            None => stacks.join(" "),
+        };
+
+        let StartDestroy { dry_run, retain_all, .. } = view(&row.input);
+        let plans_destroy = dry_run && row.result != "destroyed";
+        let operation = match row.machine.trim_start_matches("cdkd-") {
+            "deploy" if options.dry_run => "plan",
+            "deploy" if adopt == Some(Adoption::Stacks(true)) => "adopt",
+            "deploy" if rollback_to.is_some() => "roll back",
+            "destroy" if plans_destroy && retain_all => "plan to stop managing",
+            "destroy" if plans_destroy => "plan to destroy",
+            "destroy" if retain_all => "stop managing",
+            other => other,
+        };
+        let result = match row.result.as_str() {
+            "destroyed" => Outcome::Destroyed.in_words_of_run(retain_all),
+            other => status(other),
+        };
+        vec![
+            short(&row.name).to_owned(),
+            format_time(Timestamp::from_secs(row.started)),
+            if started_by.is_empty() { "-".to_owned() } else { started_by },
+            format!("{operation} {stacks}"),
+            result.to_owned(),
+            row.ended.map_or_else(String::new, |ended| {
+                span(Timestamp::from_secs(ended).since(Timestamp::from_secs(row.started)))
+            }),
+        ]
+    };
+    table(&rows.iter().map(cells).collect::<Vec<_>>())
+}
+
+/// Returns what a table shows for the status that the JSON of a stack, a run or an asset has.
+pub fn status(in_json: &str) -> &str {
+    match in_json {
+        "in work" | "at work" => "in progress",
+        "rolledBack" => "rolled back",
+        "notStarted" => "not started",
+        "inUse" => "in use",
+        "noHash" => "no hash",
+        "ABORTED" => "stopped",
+        "TIMED_OUT" => "timed out",
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_is_told_in_a_few_lines() {
+        let terminal = Terminal::plain();
+        let result = json!({
+            "stacks": [
+                { "stack": "Web", "region": "eu-west-1", "outcome": "deployed", "counts": { "create": 2, "note": 1, "delete": 0 },
+                  "outputs": { "Url": "https://web", "ExportsOutputRefQueue": "q" } },
+                { "stack": "Db", "region": "eu-west-1", "outcome": "unchanged" },
+            ],
+            "notices": [], "warnings": ["one thing"],
+        });
+        let result = view(&result);
+        assert_eq!(
+            summary(&result, &terminal),
+            "warning: one thing\nWeb eu-west-1: deployed (2 created)\n  Url = https://web\nDb eu-west-1: unchanged\n"
+        );
+        assert_eq!(
+            outputs_of_stacks(&result),
+            json!({ "Web": { "Url": "https://web", "ExportsOutputRefQueue": "q" } })
+        );
+    }
+
+    #[test]
+    fn a_large_run_that_was_stopped_is_told_in_a_few_lines() {
+        let stack = |number: usize| {
+            let outcome = if number == 0 { "failed" } else { "notStarted" };
+            json!({ "stack": format!("Web{number}"), "region": "eu-west-1", "outcome": outcome })
+        };
+        let result = view(&json!({ "stacks": (0..500).map(stack).collect::<Value>() }));
+        let told =
+            summary_of(&result, RunFacts { was_stopped: true, retains_all: false }, &Terminal::plain());
+        assert_eq!(told, "Web0 eu-west-1: stopped\n499 stacks: not started\n");
+    }
+
+    #[test]
+    fn an_outcome_of_a_later_version_is_no_success() {
+        let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "paused" });
+        let result: ResultView = view(&json!({ "stacks": [stack], "warnings": 5 }));
+        assert_eq!(color_of(result.stacks[0].summary.outcome), Color::Yellow);
+    }
+
+    #[test]
+    fn people_are_called_as_they_know_themselves() {
+        let table = [
+            ("arn:aws:iam::123456789012:user/team/ada", "team/ada"),
+            ("arn:aws:sts::123456789012:assumed-role/pipeline/GitHubActions", "pipeline/GitHubActions"),
+            ("arn:aws:iam::123456789012:root", "root"),
+        ];
+        for (caller, expected) in table {
+            assert_eq!(person(caller), expected);
+        }
+    }
+
+    #[test]
+    fn names_that_nobody_has_chosen_are_short() {
+        let table = [("6a1989ca-2712-430d-a15e-93524488c9a7", "6a1989ca"), ("nightly-17", "nightly-17")];
+        for (name, expected) in table {
+            assert_eq!(short(name), expected);
+        }
+    }
+
+    #[test]
+    fn a_run_is_one_line() {
+        let row = RunRow {
+            name: "nightly-17".to_owned(),
+            machine: "cdkd-deploy",
+            started: 1_796_070_352,
+            ended: Some(1_796_070_412),
+            input: json!({ "stacks": ["Web"], "startedBy": "ada", "options": { "dryRun": true } }),
+            result: "planned".to_owned(),
+        };
+        assert_eq!(
+            runs(&[row], false),
+            "nightly-17  2026-11-30 20:25:52 UTC  ada  plan Web  planned  1 min 0 s\n"
+        );
+    }
+
+    #[test]
+    fn adoptions_and_rollbacks_are_not_called_deploys() {
+        for (input, expected) in [
+            (json!({ "stacks": ["Web"], "adopt": true }), "adopt Web"),
+            (json!({ "stacks": ["Web"], "rollbackTo": "previous" }), "roll back Web"),
+            (json!({ "stacks": ["Web"], "adopt": { "Queue": "jobs" } }), "deploy Web"),
+        ] {
+            let result = "deployed".to_owned();
+            let row = RunRow {
+                name: "run".to_owned(),
+                machine: "cdkd-deploy",
+                started: 0,
+                ended: None,
+                input,
+                result,
+            };
+            assert!(runs(&[row], false).contains(expected), "{expected}");
+        }
+    }
+
+    #[test]
+    fn a_released_stack_is_called_destroyed_only_in_json() {
+        let rows = [RunRow {
+            name: "back".to_owned(),
+            machine: "cdkd-destroy",
+            started: 0,
+            ended: None,
+            input: json!({ "stacks": ["Web"], "retainAll": true }),
+            result: "destroyed".to_owned(),
+        }];
+        assert!(runs(&rows, false).contains("stop managing Web  no longer managed, kept in AWS"));
+        assert!(runs(&rows, true).contains(r#""result": "destroyed""#));
+
+        let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
+        let ended = Ended { retains_all: true, ..Ended::new(json!({ "stacks": [stack] }), None, None) };
+        assert_eq!(
+            result(&ended, false, &Terminal::plain()),
+            "Web eu-west-1: no longer managed, kept in AWS\n"
+        );
+    }
+}

@@ -1,0 +1,490 @@
+//! The terminal of the command. Progress and questions go to the standard error, and results to the standard output.
+
+use std::env;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::text::COMMANDS_OF_RUNNERS;
+use cdkd_core::text::{between_words, escape, is_unprintable};
+use cdkd_core::timestamp::Timestamp;
+use cdkd_core::{Code, NextCommand};
+use console::{Term, truncate_str};
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::config::Config;
+use crate::screen::show;
+use crate::screen::sign_in_flags::SignInFlags;
+
+/// How often the progress is redrawn while nothing new is known.
+const TICK: Duration = Duration::from_millis(100);
+
+/// How often a log without a terminal gets a line about long work on files.
+const LOGGED: Duration = Duration::from_secs(2);
+
+/// Colors are written as these characters until the text is printed, so that every escape sequence in it can be shown as text.
+/// Unicode keeps them for the inner use of programs (The Unicode Standard, section 23.7, "Noncharacters").
+const MARKS: [(char, u8); 6] = [
+    ('\u{fdd0}', 0),
+    ('\u{fdd1}', 1),
+    ('\u{fdd2}', 31),
+    ('\u{fdd3}', 32),
+    ('\u{fdd4}', 33),
+    ('\u{fdd5}', 90),
+];
+
+#[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
+pub struct Terminal {
+    /// Whether only results are printed.
+    quiet: bool,
+    verbose: bool,
+    has_person: bool,
+    /// Whether the progress goes to the standard output.
+    logs_to_output: bool,
+    /// The lines at the bottom that change. Without a terminal, or if only results are printed, there are none.
+    live: Option<ProgressBar>,
+    /// What stands before each line of the progress.
+    prefix: String,
+    progress: OutputStyle,
+    results: OutputStyle,
+    /// Whether the next run may be only a step on the way to the one that the command is about.
+    run_is_tentative: bool,
+    /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
+    has_named_explain: Arc<AtomicBool>,
+    sign_in_flags: SignInFlags,
+}
+
+/// How text is written to the standard output or the standard error.
+#[derive(Clone, Copy, Debug, Default)]
+struct OutputStyle {
+    has_colors: bool,
+    /// The length of a line. A file has lines of any length.
+    width: Option<usize>,
+}
+
+/// A color of a terminal (ECMA-48, "SGR").
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Color {
+    Bold = 1,
+    Red = 31,
+    Green = 32,
+    Yellow = 33,
+    Gray = 90,
+}
+
+impl Color {
+    fn paint(self, text: &str) -> String {
+        let mark = |wanted: u8| {
+            MARKS.iter().filter(|(_, code)| *code == wanted).map(|(mark, _)| mark).collect::<String>()
+        };
+        format!("{}{text}{}", mark(self as u8), mark(0))
+    }
+}
+
+impl OutputStyle {
+    /// Follows <https://no-color.org> and <https://bixense.com/clicolors>.
+    fn of(output: &Term, no_color: bool) -> Self {
+        let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty() && value != "0");
+        Self {
+            has_colors: !no_color
+                && !is_set("NO_COLOR")
+                && (output.is_term() && !is_dumb() || is_set("CLICOLOR_FORCE")),
+            width: output.size_checked().map(|(_, columns)| usize::from(columns)),
+        }
+    }
+
+    fn paint(self, color: Color, text: &str) -> String {
+        if self.has_colors { color.paint(text) } else { text.to_owned() }
+    }
+
+    /// Cuts off what is too long for a line.
+    fn cut(self, line: &str) -> String {
+        truncate_str(&self.render(line), self.width.unwrap_or(usize::MAX), "…").into_owned()
+    }
+
+    /// Returns a text as it is printed. Control characters are written as in JSON, so that stays what it is.
+    fn render(self, text: &str) -> String {
+        let rendered = |letter: char| match MARKS.iter().find(|(mark, _)| *mark == letter && self.has_colors)
+        {
+            Some((_, code)) => format!("\x1b[{code}m"),
+            None if is_unprintable(letter) => escape(letter),
+            None => letter.to_string(),
+        };
+        let text = without_commands(text);
+        if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text }
+    }
+
+    /// Breaks the lines of prose between words.
+    fn fit(self, prose: &str) -> String {
+        let Some(width) = self.width else { return prose.to_owned() };
+        let options = between_words(width).subsequent_indent("  ");
+        prose.lines().map(|line| textwrap::fill(line, &options)).collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl Terminal {
+    pub fn new(config: &Config) -> Self {
+        let quiet = config.quiet || config.json;
+        let can_redraw = io::stderr().is_terminal() && !is_dumb();
+        let live = (!quiet && !config.ci && can_redraw).then(ProgressBar::new_spinner);
+        if let Some(live) = &live
+            && let Ok(style) = ProgressStyle::with_template("{msg}")
+        {
+            live.set_style(style);
+        }
+        Self {
+            quiet,
+            live,
+            prefix: String::new(),
+            verbose: config.verbose,
+            // With `--ci`, the plan that a question is about goes to the standard output.
+            has_person: io::stdin().is_terminal()
+                && io::stderr().is_terminal()
+                && (!config.ci || io::stdout().is_terminal()),
+            logs_to_output: config.ci && !quiet,
+            progress: OutputStyle::of(&Term::stderr(), config.no_color),
+            results: OutputStyle::of(&Term::stdout(), config.no_color),
+            run_is_tentative: false,
+            has_named_explain: Arc::default(),
+            sign_in_flags: SignInFlags::new(config),
+        }
+    }
+
+    /// Returns a terminal for one of several runs at the same time. It has no lines that change.
+    pub fn of_account(&self, account: &str) -> Self {
+        self.clear();
+        Self { live: None, prefix: format!("{account}  "), ..self.clone() }
+    }
+
+    /// Returns a terminal for a plan that precedes a question, or for a run that may stop to ask one. The id of such a run is shown only
+    /// if it gets to work or fails, so that a command shows one id.
+    pub fn for_tentative_run(&self) -> Self {
+        Self { run_is_tentative: true, ..self.clone() }
+    }
+
+    pub const fn is_for_tentative_run(&self) -> bool {
+        self.run_is_tentative
+    }
+
+    pub fn without_questions(&self) -> Self {
+        Self { has_person: false, ..self.clone() }
+    }
+
+    /// Returns a terminal whose standard output has only results.
+    pub fn keeping_results_apart(&self) -> Self {
+        Self { logs_to_output: false, ..self.clone() }
+    }
+
+    /// Returns a terminal that paints the progress as it paints results.
+    pub fn for_results(&self) -> Self {
+        Self { progress: self.results, ..self.clone() }
+    }
+
+    /// Creates a terminal without colors, for tests.
+    #[cfg(test)]
+    pub fn plain() -> Self {
+        Self::default()
+    }
+
+    pub const fn is_verbose(&self) -> bool {
+        self.verbose
+    }
+
+    /// Whether [`Terminal::status`] shows anything.
+    pub fn is_interactive(&self) -> bool {
+        self.live.is_some()
+    }
+
+    /// Colors a part of the progress.
+    pub fn paint(&self, color: Color, text: &str) -> String {
+        self.progress.paint(color, text)
+    }
+
+    /// Colors a part of a result.
+    pub fn paint_result(&self, color: Color, text: &str) -> String {
+        self.results.paint(color, text)
+    }
+
+    /// Returns the length of a line of results. A pipe has lines of any length.
+    pub const fn width(&self) -> Option<usize> {
+        self.results.width
+    }
+
+    /// Breaks a sentence of a result into lines that fit.
+    pub fn fit_result(&self, prose: &str) -> String {
+        self.results.fit(&self.with_sign_in_flags(prose))
+    }
+
+    /// Adds the profile and the role of the command line to the commands that a text names.
+    pub fn with_sign_in_flags(&self, text: &str) -> String {
+        self.sign_in_flags.add_to(text)
+    }
+
+    /// Prints a sentence about the progress.
+    pub fn note(&self, sentence: &str) {
+        if !self.quiet {
+            self.announce(sentence);
+        }
+    }
+
+    /// Prints a sentence to the standard error, even if no progress is shown.
+    pub fn announce(&self, sentence: &str) {
+        let sentence = self.with_sign_in_flags(sentence);
+        self.log(&self.progress.render(&self.progress.fit(&format!("{}{sentence}", self.prefix))));
+    }
+
+    pub fn warn(&self, sentence: &str) {
+        self.announce(&format!("{}: {sentence}", self.paint(Color::Yellow, "warning")));
+    }
+
+    /// Prints a sentence if `--verbose` asks for it.
+    pub fn detail(&self, sentence: &str) {
+        if self.verbose {
+            self.announce(sentence);
+        }
+    }
+
+    /// Prints a plan about which somebody has to decide. It is no result of the command.
+    pub fn announce_plan(&self, plan: &str) {
+        self.log(&self.progress.render(&show::colored_lines(plan, |color, line| self.paint(color, line))));
+    }
+
+    fn log(&self, rendered: &str) {
+        if self.logs_to_output {
+            writeln!(io::stdout(), "{rendered}").unwrap_or_default();
+        } else {
+            self.above(|| print_to_standard_error(rendered));
+        }
+    }
+
+    /// Returns a function that shows how far the work on the files of an assembly is.
+    pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
+        let shown = Mutex::new((Instant::now(), if self.is_interactive() { TICK } else { LOGGED }));
+        move |doing, done, total| {
+            let (last, pause) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
+            if last.elapsed() < *pause {
+                return;
+            }
+            *last = Instant::now();
+            let line = format!(
+                "{doing} the cloud assembly: {} of {} MB",
+                done / 1_000_000,
+                total.div_ceil(1_000_000)
+            );
+            if self.is_interactive() {
+                self.status(&line);
+            } else {
+                *pause = (*pause * 2).min(LOGGED * 8);
+                self.note(&line);
+            }
+        }
+    }
+
+    /// Whether there is a person who sees a question and can answer it.
+    pub const fn can_ask(&self) -> bool {
+        self.has_person
+    }
+
+    /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
+    pub fn row(&self, row: &str) {
+        if !self.quiet {
+            self.log(&self.progress.cut(&format!("{}{}", self.prefix, row.replace('\n', "\\n"))));
+        }
+    }
+
+    /// Shows lines at the bottom until the next ones replace them. What does not fit on a line is cut off.
+    pub fn status(&self, lines: &str) {
+        if let Some(live) = &self.live {
+            let lines: Vec<_> = lines.lines().map(|line| self.progress.cut(line)).collect();
+            live.enable_steady_tick(TICK);
+            live.set_message(lines.join("\n"));
+        }
+    }
+
+    /// Removes the lines at the bottom.
+    pub fn clear(&self) {
+        if let Some(live) = &self.live {
+            live.disable_steady_tick();
+            live.set_message("");
+            live.suspend(|| ());
+        }
+    }
+
+    /// Prints a result.
+    pub fn print(&self, text: &str) {
+        let text = self.results.render(text.trim_end_matches('\n'));
+        // A reader such as `head` may have closed the output, and then nobody misses the rest.
+        self.above(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
+    }
+
+    fn above(&self, print: impl FnOnce()) {
+        match &self.live {
+            Some(live) => live.suspend(print),
+            None => print(),
+        }
+    }
+
+    pub fn show_error(&self, error: &Error) {
+        self.clear();
+        print_to_standard_error(&self.error(error));
+    }
+
+    pub fn error(&self, error: &Error) -> String {
+        let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
+        lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
+        lines
+            .extend(error.hint.as_ref().map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
+        lines.extend(rollback.map(|why| format!("The rollback failed too: {why}")));
+        let rollback_hint = error.details.get("rollback").and_then(|cause| cause["hint"].as_str());
+        lines.extend(rollback_hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        lines.extend(error.other_failures().map(str::to_owned));
+
+        let has_page = Code::ALL.iter().any(|code| code.name() == error.code);
+        let is_named = lines.iter().any(|line| line.contains("cdkdctl explain"));
+        if has_page && !self.has_named_explain.swap(true, Ordering::Relaxed) && !is_named {
+            lines.push(self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))));
+        }
+        lines
+            .iter()
+            .map(|line| self.progress.render(&self.progress.fit(&self.with_sign_in_flags(line))))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
+    /// Asks a question, and returns the response.
+    pub fn ask(&self, question: &str) -> Result<String> {
+        let failed = |error: io::Error| Error::of(Code::FileUnusable, format!("the terminal: {error}"));
+        self.clear();
+        write!(io::stderr(), "{}", self.progress.render(question)).map_err(failed)?;
+        io::stderr().flush().map_err(failed)?;
+        let mut response = String::new();
+        io::stdin().read_line(&mut response).map_err(failed)?;
+        Ok(response.trim().to_owned())
+    }
+
+    /// Asks whether to go on.
+    ///
+    /// # Errors
+    /// Fails with `NotConfirmed` if there is no terminal.
+    pub fn confirm(&self, question: &str) -> Result<bool> {
+        if !io::stdin().is_terminal() {
+            let error = Error::of(Code::NotConfirmed, "there is no terminal to prompt on");
+            return Err(error.hint("add `--yes`"));
+        }
+        let is_confirmed = is_yes(&self.ask(&format!("{question} [y/N] "))?);
+        if !is_confirmed {
+            self.note("Cancelled.");
+        }
+        Ok(is_confirmed)
+    }
+}
+
+pub fn is_yes(response: &str) -> bool {
+    ["y", "yes"].contains(&response.to_lowercase().as_str())
+}
+
+/// Whether the terminal knows neither colors nor how to move its cursor.
+fn is_dumb() -> bool {
+    env::var_os("TERM").is_some_and(|name| name == "dumb")
+}
+
+/// Unlike `eprintln!`, this does not panic after a reader such as `head` has closed the pipe.
+fn print_to_standard_error(line: &str) {
+    writeln!(io::stderr(), "{line}").unwrap_or_default();
+}
+
+/// Escapes what the runner of a pipeline would take for a command, such as `::error::` at the start of a line.
+fn without_commands(text: &str) -> String {
+    let line = |line: &str| {
+        let is_command = line.trim_start().starts_with("::");
+        if is_command { line.replacen(':', &escape(':'), 1) } else { line.to_owned() }
+    };
+    let text: String = text.split_inclusive('\n').map(line).collect();
+    COMMANDS_OF_RUNNERS
+        .iter()
+        .fold(text, |text, marker| text.replace(marker, &marker.replace('[', &escape('['))))
+}
+
+/// Aligns the cells of a table. The last one of a row may have any length.
+pub fn table(rows: &[Vec<String>]) -> String {
+    let width =
+        |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
+    let line = |row: &Vec<String>| {
+        let last = row.len().saturating_sub(1);
+        let cells = row.iter().enumerate().map(|(column, cell)| {
+            let cell = cell.replace('\n', "\\n");
+            let width = if column == last { 0 } else { width(column).unwrap_or(0) };
+            format!("{cell:width$}")
+        });
+        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
+    };
+    rows.iter().map(line).collect()
+}
+
+/// Formats a time in ISO 8601.
+pub fn date(time: Timestamp) -> String {
+    use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
+    DateTime::from_secs(time.as_secs()).fmt(DateTimeFormat::DateTime).unwrap_or_default()
+}
+
+/// Formats a time span in at most two units.
+pub fn span(duration: Duration) -> String {
+    match duration.as_secs() {
+        seconds @ ..60 => format!("{seconds} s"),
+        seconds @ ..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        seconds @ ..172_800 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_aligned_and_times_are_short() {
+        let row = |cells: [&str; 3]| cells.map(str::to_owned).to_vec();
+        let rows = [row(["Net", "eu-west-1", "deployed"]), row(["WebApp", "us-east-1", ""])];
+        assert_eq!(table(&rows), "Net     eu-west-1  deployed\nWebApp  us-east-1\n");
+        let table = [(0, "0 s"), (59, "59 s"), (192, "3 min 12 s"), (7500, "2 h 5 min"), (200_000, "2 days")];
+        for (seconds, expected) in table {
+            assert_eq!(span(Duration::from_secs(seconds)), expected);
+        }
+    }
+
+    #[test]
+    fn only_the_first_error_points_to_explain() {
+        let terminal = Terminal::plain();
+        let error = Error::of(Code::StackLocked, "the stack is locked");
+        let shown = [terminal.error(&error), terminal.for_results().error(&error)].concat();
+        assert_eq!(shown.matches("cdkdctl explain").count(), 1, "{shown}");
+    }
+
+    #[test]
+    fn sentences_break_between_words_on_terminals_only() {
+        let sentence = "hint: read \u{1b}[31mthe-page-of\u{1b}[0m it";
+        let terminal = OutputStyle { has_colors: true, width: Some(13) };
+        assert_eq!(terminal.fit(sentence), "hint: read\n  \u{1b}[31mthe-page-of\u{1b}[0m\n  it");
+        assert_eq!(OutputStyle::default().fit(sentence), sentence);
+    }
+
+    #[test]
+    fn no_text_is_a_command_for_the_runner_of_a_pipeline() {
+        let text = "AWS::S3::Bucket\n  ::error::no\na ##[error]b";
+        assert_eq!(
+            OutputStyle::default().render(text),
+            "AWS::S3::Bucket\n  \\u003a:error::no\na ##\\u005berror]b"
+        );
+    }
+
+    #[test]
+    fn only_the_colors_of_the_command_reach_the_terminal() {
+        let style = OutputStyle { has_colors: true, width: None };
+        let text = style.paint(Color::Red, "a\x1b]0;b\x07\rc\u{9b}\u{202e}\n");
+        assert_eq!(style.render(&text), "\x1b[31ma\\u001b]0;b\\u0007\\u000dc\\u009b\\u202e\n\x1b[0m");
+    }
+}

@@ -1,0 +1,291 @@
+//! `doctor` checks the installation, and says for each problem what to do.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cdkd_client::{Client, Error, ExpiredStack, Installation, Machine, Result};
+use cdkd_core::assets::info::{RegionInfo, StorageInfo};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::steps::rules::can_match_stack;
+use cdkd_core::text::{one_line, several};
+use cdkd_core::timestamp::Timestamp;
+use cdkd_core::{Code, NextCommand};
+use cdkd_version::RELEASE;
+use serde_json::{Value, json};
+
+use crate::account::{sign_in, warn_of_profiles};
+use crate::config::Config;
+use crate::inspect::status::or_note;
+use crate::screen::follow::now;
+use crate::screen::terminal::{Color, Terminal, date};
+use crate::screen::{print, show};
+
+/// The result of one check of `doctor`.
+struct Finding {
+    is_healthy: bool,
+    message: String,
+}
+
+impl Finding {
+    fn healthy(message: impl Into<String>) -> Self {
+        Self { is_healthy: true, message: message.into() }
+    }
+
+    fn problem(message: impl Into<String>) -> Self {
+        Self { is_healthy: false, message: message.into() }
+    }
+}
+
+pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
+    if config.print {
+        print::command(config, terminal, "aws sts get-caller-identity");
+        print::command(config, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
+        print::invoke(config, terminal, "cdkd-bootstrap", &json!({ "action": "info" }));
+        print::invoke(config, terminal, "cdkd-strong-ref-scan", &json!({ "action": "lost" }));
+        let alarms = "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM";
+        print::command(config, terminal, alarms);
+        return Ok(());
+    }
+    // The first finding names the account.
+    let client = sign_in(config.region.as_deref(), config).await?;
+    warn_of_profiles(config, terminal);
+
+    let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
+    let mut findings =
+        vec![Finding::healthy(place), Finding::healthy(format!("cdkdctl has version {RELEASE}"))];
+    let installation = client.installation().await?;
+    findings.push(of_stack(installation.as_ref()));
+    if let Some(installation) = &installation {
+        findings.extend(Box::pin(examine(&client, installation, terminal)).await);
+    }
+
+    let rows =
+        findings.iter().map(|finding| json!({ "healthy": finding.is_healthy, "message": finding.message }));
+    if config.json {
+        terminal.print(&format!("{:#}", rows.collect::<Value>()));
+    } else {
+        for finding in &findings {
+            let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
+            let message = finding.message.replace('\n', "\n    ");
+            terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
+        }
+    }
+    let problems = findings.iter().filter(|finding| !finding.is_healthy).count();
+    if problems == 0 {
+        return Ok(());
+    }
+    let message = format!("{problems} of {} checks found a problem", findings.len());
+    Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
+}
+
+async fn examine(client: &Client, installation: &Installation, terminal: &Terminal) -> Vec<Finding> {
+    let (storage, alarms, expired, lost, twins, scrub, index) = futures::join!(
+        of_storage(client),
+        of_alarms(client),
+        client.expired_stacks(now().as_millis()),
+        client.lost_records(),
+        of_twins(client),
+        of_last_scrub(client),
+        client.why_index_queue_is_unread(),
+    );
+
+    let mut findings = Vec::new();
+    for found in [storage, alarms] {
+        findings.extend(found.unwrap_or_else(|error| vec![Finding::problem(error.to_string())]));
+    }
+    findings.extend(of_rules(&installation.parameters));
+
+    // The caller may lack the permissions for these, and an earlier installation may not know them.
+    findings.extend(or_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
+    findings.extend(
+        or_note(lost, "lost state records", terminal).iter().map(|lost| Finding::problem(lost.text())),
+    );
+    findings.extend(or_note(twins, "copies of stacks in CloudFormation", terminal));
+    findings.extend(or_note(scrub, "failed scrubs", terminal));
+    findings.extend(
+        or_note(index, "problems of the queue `cdkd-index-events`", terminal)
+            .map(|why| Finding::problem(format!("nothing reads the queue `cdkd-index-events`: {why}"))),
+    );
+    findings
+}
+
+async fn of_storage(client: &Client) -> Result<Vec<Finding>> {
+    let response = client.query("cdkd-bootstrap", &json!({ "action": "info" })).await?;
+    Ok(of_info(StorageInfo::read(&response)?))
+}
+
+async fn of_alarms(client: &Client) -> Result<Vec<Finding>> {
+    let alarms = client.alarms().await?;
+    if alarms.is_empty() {
+        return Ok(vec![Finding::healthy("no alarm is in ALARM state")]);
+    }
+
+    let describe = |(name, description)| format!("the alarm `{name}` is in ALARM state: {description}");
+    Ok(alarms.into_iter().map(describe).map(Finding::problem).collect())
+}
+
+async fn of_twins(client: &Client) -> Result<Vec<Finding>> {
+    let keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
+    let twins = client.twins(&keys).await?;
+    Ok(twins.iter().map(|twin| Finding::problem(format!("{}: {}", twin.message(), twin.hint()))).collect())
+}
+
+/// Reports the last scrub of all stacks if it has failed. One that fails before its search sets off no alarm.
+async fn of_last_scrub(client: &Client) -> Result<Option<Finding>> {
+    const RECENT: i32 = 20;
+
+    for execution in
+        client.executions(Machine::Scrub, RECENT).await?.iter().filter(|found| !found.is_at_work())
+    {
+        let outcome = client.describe(&execution.arn).await?;
+        if outcome.status == "ABORTED" || show::items(&outcome.input["stacks"]).next().is_some() {
+            continue;
+        }
+
+        let error = outcome.error.filter(|error| !error.is(Code::PlaintextSecretsFound));
+        return Ok(error.map(|error| {
+            let when = date(Timestamp::from_secs(execution.started));
+            Finding::problem(format!(
+                "the secret scan (scrub) of {when} failed; fix the cause, and run {}: {error}",
+                NextCommand::scrub()
+            ))
+        }));
+    }
+    Ok(None)
+}
+
+/// Reports the patterns in the rules of the installation that protect nothing.
+fn of_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+
+    for rule in ["SavedPlanStacks", "NamedDataLossStacks", "ReviewedStacks"] {
+        let patterns = parameters.get(rule).into_iter().flat_map(|list| list.split(',')).map(str::trim);
+        for pattern in patterns.filter(|pattern| !pattern.is_empty() && !can_match_stack(pattern)) {
+            findings.push(Finding::problem(format!(
+                "`{}` in {rule} can match no stack: rules take the names of stacks in AWS, such as `Prod-*` for the stage `Prod`; \
+                 change it with {}",
+                one_line(pattern),
+                NextCommand::install().with_parameter(rule, "PATTERNS")
+            )));
+        }
+    }
+    findings
+}
+
+/// The schedule needs one check for each stack of a chain, so an expired stack is a problem only after a day.
+fn expiry_finding(stack: &ExpiredStack) -> Finding {
+    const DAY: Duration = Duration::from_hours(24);
+
+    if now().since(Timestamp::from_millis(stack.since)) < DAY {
+        Finding::healthy(stack.to_string())
+    } else {
+        Finding::problem(format!("{stack}; fix the cause, or deploy it with `--expire-in never`"))
+    }
+}
+
+fn of_stack(installation: Option<&Installation>) -> Finding {
+    let Some(found) = installation else {
+        return Finding::problem(format!(
+            "cdkd is not installed there: run {}, or set `AWS_REGION`",
+            NextCommand::install()
+        ));
+    };
+    let status = format!("the CloudFormation stack `cdkd` is {}", found.status);
+    if found.is_complete() {
+        Finding::healthy(status)
+    } else {
+        Finding::problem(format!("{status}: run {} again", NextCommand::install()))
+    }
+}
+
+/// Other versions work together, so a difference fails no pipeline.
+/// Reads a stack as the functions write it, such as `Api (eu-west-1)`.
+fn parse_stack(text: &str) -> Option<RecordKey> {
+    let (stack, region) = text.strip_suffix(')')?.split_once(" (")?;
+    RecordKey::parse(stack, region).ok()
+}
+
+fn of_version(version: &str, commit: Option<&str>) -> Finding {
+    let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
+    if installed == RELEASE {
+        return Finding::healthy(format!("the functions have version {installed}, like cdkdctl"));
+    }
+    Finding::healthy(format!(
+        "the functions have version {installed}, which differs from cdkdctl {RELEASE}; run {} with the newer of the two",
+        NextCommand::upgrade()
+    ))
+}
+
+/// Reads the response of `cdkd-bootstrap` about its version, the state bucket and asset storage.
+fn of_info(
+    StorageInfo { version, commit, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
+) -> Vec<Finding> {
+    let records = format!("`{state_bucket}` has the state records of {}", several(stacks, "stack"));
+    let mut findings = vec![of_version(&version, commit.as_deref()), Finding::healthy(records)];
+
+    if !unreadable.is_empty() {
+        let names = unreadable.join(", ");
+        let mut message = format!("these state records cannot be read: {names}");
+        if let Some(first) = unreadable.first().and_then(|name| parse_stack(name)) {
+            message = format!(
+                "{message}; if the record of {first} is damaged, {} restores it",
+                NextCommand::restore_state(&first)
+            );
+        }
+        findings.push(Finding::problem(message));
+    }
+    for RegionInfo { region, asset_bucket_exists, container_repo_exists, error, .. } in assets {
+        let storage = format!("asset storage of {region}");
+        findings.push(match error {
+            Some(error) => Finding::problem(format!("{storage}: {}", error.message)),
+            None if [asset_bucket_exists, container_repo_exists].contains(&Some(false)) => {
+                let remedy = format!("{} creates it again", NextCommand::bootstrap(Some(region.as_str())));
+                Finding::problem(format!("{storage}: it was deleted; {remedy}"))
+            }
+            None => Finding::healthy(storage),
+        });
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_that_can_match_no_stack_is_a_problem() {
+        let parameters =
+            [("NamedDataLossStacks", "Prod/*, Prod-*"), ("SavedPlanStacks", ""), ("ReviewedStacks", "*")];
+        let findings = of_rules(&parameters.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+
+        assert_eq!(findings.len(), 1);
+        assert!(
+            findings[0].message.starts_with("`Prod/*` in NamedDataLossStacks"),
+            "{}",
+            findings[0].message
+        );
+    }
+
+    #[test]
+    fn what_is_missing_is_told_with_its_remedy() {
+        let info = json!({
+            "version": "1.0.0", "stateBucket": "s", "stacks": 2, "unreadable": ["Web (eu-west-1)"],
+            "assets": [
+                { "region": "eu-west-1", "assetBucketExists": true, "containerRepoExists": true },
+                { "region": "us-east-1", "assetBucketExists": false, "containerRepoExists": true },
+                { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON", "details": {} } },
+            ],
+        });
+        let findings = of_info(StorageInfo::read(&info).unwrap());
+        let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
+        assert_eq!(told, [true, true, false, true, false, false]);
+        assert!(
+            findings[0].message.contains("1.0.0 (unknown), which differs from cdkdctl"),
+            "{}",
+            findings[0].message
+        );
+        assert!(findings[4].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[4].message);
+        assert!(!of_stack(None).is_healthy);
+        assert!(StorageInfo::read(&json!({ "assets": 5 })).is_err());
+    }
+}

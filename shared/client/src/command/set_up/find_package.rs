@@ -1,0 +1,136 @@
+//! Finds the functions that belong to this program, or builds them.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs, io};
+
+use cdkd_client::{Error, Package, Result};
+use cdkd_core::Code;
+use serde_json::Value;
+
+use crate::screen::terminal::Terminal;
+
+/// Where the functions of this program are.
+#[derive(Debug, PartialEq)]
+pub enum Functions {
+    Built(PathBuf),
+    /// `cargo install --git` has built only this program. The package of its revision will be in `folder`.
+    InRepository {
+        url: String,
+        revision: String,
+        folder: PathBuf,
+    },
+}
+
+impl Functions {
+    /// Takes the folder that the launcher of the npm package names. Otherwise it looks beside this program, as in the archive of a
+    /// published version, then at what cargo has installed, and then in the current folder.
+    pub fn find() -> Self {
+        if let Some(named) = crate::app::settings::variable("CDKD_PACKAGE") {
+            return Self::Built(named.into());
+        }
+        let program = env::current_exe().and_then(fs::canonicalize).unwrap_or_default();
+        let beside = program.with_file_name("package");
+        if beside.is_dir() {
+            return Self::Built(beside);
+        }
+        let of_cargo = program.ancestors().nth(2).and_then(|root| {
+            Self::of_cargo(root, &serde_json::from_slice(&fs::read(root.join(".crates2.json")).ok()?).ok()?)
+        });
+        of_cargo.unwrap_or_else(|| Self::Built("target/package".into()))
+    }
+
+    /// Reads cargo's list of installed packages, whose keys are like `cdkd-client 1.0.0 (git+URL?branch=main#REVISION)`.
+    fn of_cargo(root: &Path, list: &Value) -> Option<Self> {
+        let installed =
+            list["installs"].as_object()?.keys().find(|package| package.starts_with("cdkd-client "))?;
+        let (url, revision) = installed.split_once(" (git+")?.1.strip_suffix(')')?.rsplit_once('#')?;
+        let folder = root.join("cdkd").join(revision);
+        Some(if folder.is_dir() {
+            Self::Built(folder)
+        } else {
+            Self::InRepository {
+                url: url.split('?').next()?.to_owned(),
+                revision: revision.to_owned(),
+                folder,
+            }
+        })
+    }
+
+    /// Opens the package. If it has to be built, `may_build` gets the question, and `None` means that it has said no.
+    pub fn open(
+        self,
+        terminal: &Terminal,
+        may_build: impl FnOnce(&str) -> Result<bool>,
+    ) -> Result<Option<Package>> {
+        let (url, revision, folder) = match self {
+            Self::Built(folder) => return Package::open(&folder).map(Some),
+            Self::InRepository { url, revision, folder } => (url, revision, folder),
+        };
+        if !may_build(&format!(
+            "Fetch the revision {revision:.12} of cdkd, and build its functions? That takes a few minutes."
+        ))? {
+            return Ok(None);
+        }
+        terminal.note(&format!("building the functions in {}", folder.display()));
+        build(&url, &revision, &folder).map_err(|error| not_built(&error.to_string()))?;
+        Package::open(&folder).map(Some)
+    }
+}
+
+pub fn not_built(why: &str) -> Error {
+    Error::of(Code::FileUnusable, format!("the functions of cdkd are not built: {why}")).hint(
+        "building them needs git, Rust and Python 3; the release archives of cdkd contain them prebuilt",
+    )
+}
+
+/// Builds the package of a revision. The folder exists only when it is complete.
+fn build(url: &str, revision: &str, folder: &Path) -> io::Result<()> {
+    let source = folder.with_extension("source");
+    fs::create_dir_all(&source)?;
+    let steps: [(&str, &[&str]); 4] = [
+        ("git", &["init", "--quiet"]),
+        ("git", &["fetch", "--quiet", "--depth=1", "--", url, revision]),
+        ("git", &["checkout", "--quiet", "--force", "FETCH_HEAD"]),
+        ("cargo", &["xtask", "package", "--out=package"]),
+    ];
+    for (program, arguments) in steps {
+        let mut command = Command::new(program);
+        let status =
+            command.args(arguments).current_dir(&source).stdin(Stdio::null()).stdout(io::stderr()).status();
+        // The URL may have a password, so the error names only the step.
+        let step = format!("`{program} {}`", arguments.first().unwrap_or(&""));
+        match status {
+            Ok(status) if status.success() => {}
+            Ok(status) => return Err(io::Error::other(format!("{step} ended with {status}"))),
+            Err(error) => return Err(io::Error::other(format!("{step} did not start: {error}"))),
+        }
+    }
+    fs::rename(source.join("package"), folder)?;
+    fs::remove_dir_all(source)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn cargo_tells_the_revision_that_it_has_installed() {
+        let of = |source: &str| {
+            let installs =
+                json!({ "other 1.0.0 (git+https://a/b#1)": {}, format!("cdkd-client 0.1.0 ({source})"): {} });
+            Functions::of_cargo(Path::new("root"), &json!({ "installs": installs }))
+        };
+        let url = "https://example.com/cdkd".into();
+        let revision = "abc".into();
+        let folder = "root/cdkd/abc".into();
+        assert_eq!(
+            of("git+https://example.com/cdkd?tag=v1#abc"),
+            Some(Functions::InRepository { url, revision, folder })
+        );
+        assert_eq!(of("path+file:///cdkd/shared/client"), None);
+        assert_eq!(Functions::find(), Functions::Built("target/package".into()));
+    }
+}

@@ -1,0 +1,403 @@
+//! `install` and `uninstall`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use cdkd_client::{Client, DeployedStack, Error, InstallOptions, Installation, Machine, Package, Result};
+use cdkd_core::assets::info::StorageInfo;
+use cdkd_core::name::Account;
+use cdkd_core::references::abridged;
+use cdkd_core::revision::lost::STATE_BUCKET_DELETED;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use serde_json::json;
+
+use crate::account::connect;
+use crate::assignment;
+use crate::config::Config;
+use crate::screen::terminal::{Color, Terminal};
+use crate::screen::{print, show};
+use crate::set_up::find_package::{Functions, not_built};
+
+#[derive(Args)]
+pub struct Install {
+    /// The folder that `cargo xtask package` wrote; defaults to the package that comes with cdkdctl
+    package: Option<PathBuf>,
+    /// A parameter of the installation, as described in `infra/template.yaml`
+    #[arg(long = "parameter", short, value_name = "NAME=VALUE", value_parser = assignment)]
+    parameters: Vec<(String, String)>,
+    /// An account that may plan and deploy in this account. Replaces the current list of trusted accounts
+    #[arg(long, value_name = "ACCOUNT", value_delimiter = ',', value_parser = account)]
+    trust: Vec<String>,
+    /// The role with which CloudFormation creates the resources of cdkd
+    #[arg(long, value_name = "ARN")]
+    role_arn: Option<String>,
+    /// A tag for the `cdkd` stack and its resources
+    #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = assignment)]
+    tags: Vec<(String, String)>,
+    /// Keeps assets in the bucket and repository created by `cdk bootstrap`
+    #[arg(long)]
+    no_assets: bool,
+    /// Upgrades even while runs are in progress, which may make them fail
+    #[arg(long)]
+    now: bool,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn account(text: &str) -> std::result::Result<String, String> {
+    text.parse::<Account>()
+        .map(|account| account.to_string())
+        .map_err(|_| "specify a 12-digit account ID".to_owned())
+}
+
+impl Install {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let mut parameters: BTreeMap<String, String> = self.parameters.iter().cloned().collect();
+        if !self.trust.is_empty() {
+            parameters.insert("TrustedAccounts".to_owned(), self.trust.join(","));
+        }
+        let may_build = |question: &str| match (config.print, self.yes) {
+            (true, _) => Err(not_built("`--print` does not build them")),
+            (_, true) => Ok(true),
+            _ => terminal.confirm(question),
+        };
+        let functions = self.package.clone().map_or_else(Functions::find, Functions::Built);
+        let Some(package) = functions.open(terminal, may_build)? else { return Ok(()) };
+        package.check_parameters(parameters.keys())?;
+        let client = connect(config, terminal).await?;
+        let found = client.installation().await;
+        let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
+        // Whoever only prints the commands may lack the permission to describe the stack.
+        let before = if config.print { found.unwrap_or_default() } else { found? };
+        if let Some(before) = &before {
+            carry_asset_storage(&client, before, &mut parameters, terminal).await;
+            warn_of_stacks_left_behind(&client, before, &parameters, terminal).await;
+        }
+        let options =
+            InstallOptions { parameters, role: self.role_arn, tags: self.tags.into_iter().collect() };
+        if config.print {
+            for line in commands(&client, &package, options, is_first) {
+                print::command(config, terminal, &line);
+            }
+            let bootstrap = if self.no_assets {
+                json!({ "assets": false, "useCdkBootstrapAssets": true })
+            } else {
+                json!({ "assets": true })
+            };
+            print::invoke(config, terminal, "cdkd-bootstrap", &bootstrap);
+            return Ok(());
+        }
+        let verb = if before.is_some() { "Upgrade" } else { "Install" };
+        if !self.yes {
+            if before.is_none() && !options.parameters.contains_key("ExecPolicies") {
+                terminal.note(
+                    "cdkd creates resources with a role of its own, `cdkd-exec`, which gets AdministratorAccess. `--parameter \
+                     ExecPolicies=ARN,…` sets narrower policies.",
+                );
+            }
+            if !self.trust.is_empty() {
+                let accounts = self.trust.join(", ");
+                terminal.note(&format!(
+                    "Anyone who is allowed to assume roles in {accounts} can then deploy to this account with all of cdkd's permissions."
+                ));
+            }
+            let place = format!("account {}, region {}", client.account, client.region);
+            if !terminal.confirm(&format!("{verb} cdkd {} in {place}?", package.version()))? {
+                return Ok(());
+            }
+        }
+        if before.is_some() && !self.now {
+            refuse_during_runs(&client).await?;
+        }
+        // An upgrade leaves it to the user whether assets have storage of their own.
+        if is_first && !self.no_assets {
+            client.ask_for_asset_storage().await?;
+        }
+        let installed = client.install_with(&package, options, &|line| show_step(terminal, line)).await?;
+        terminal.status("creating the state bucket and asset storage");
+        let bootstrap = client.finish_installation(self.no_assets).await?;
+        terminal.clear();
+        if config.json {
+            let changed = before.as_ref() != Some(&installed);
+            let response =
+                json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
+            terminal.print(&format!("{response:#}"));
+            return Ok(());
+        }
+        let done = terminal.paint_result(Color::Green, "installed");
+        terminal.print(&format!("cdkd {} is {done} in {}.", package.version(), client.region));
+        if let Some(bucket) = bootstrap["assets"]["assetBucket"].as_str() {
+            terminal.print(&format!("File assets are published to the bucket `{bucket}`."));
+        }
+        terminal.print(&format!(
+            "Deploy an app with {}, in the folder with its `cdk.json`.",
+            NextCommand::deploy()
+        ));
+        Ok(())
+    }
+}
+
+/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Versions of cdkd without this parameter
+/// published assets wherever an app wanted them.
+async fn carry_asset_storage(
+    client: &Client,
+    before: &Installation,
+    parameters: &mut BTreeMap<String, String>,
+    terminal: &Terminal,
+) {
+    const PARAMETER: &str = "AssetStorage";
+    let is_set = before.parameters.get(PARAMETER).is_some_and(|names| !names.is_empty());
+    if is_set || parameters.contains_key(PARAMETER) || !before.is_complete() {
+        return;
+    }
+    match client.own_asset_storage(&|line| terminal.note(line)).await {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => {
+            let names = Vec::from_iter(names).join(",");
+            terminal.announce(&format!(
+                "Deployed stacks use assets in custom buckets or repositories, so the upgrade sets {PARAMETER}={names}. \
+                 `--parameter {PARAMETER}=…` chooses other names, or none."
+            ));
+            parameters.insert(PARAMETER.to_owned(), names);
+        }
+        // An upgrade may be what repairs the installation.
+        Err(error) => terminal.announce(&format!(
+            "The deployed stacks could not be searched for custom asset storage, so {PARAMETER} stays empty: {error}"
+        )),
+    }
+}
+
+/// Names the stacks that the installation would no longer know, because it gets another state bucket or prefix.
+async fn warn_of_stacks_left_behind(
+    client: &Client,
+    before: &Installation,
+    parameters: &BTreeMap<String, String>,
+    terminal: &Terminal,
+) {
+    const NAMED: usize = 10;
+
+    let changes =
+        |name: &str| parameters.get(name).is_some_and(|new| Some(new) != before.parameters.get(name));
+    if !changes("StateBucket") && !changes("StatePrefix") {
+        return;
+    }
+
+    let value =
+        |name: &str| parameters.get(name).or(before.parameters.get(name)).cloned().unwrap_or_default();
+    let bucket = Some(value("StateBucket")).filter(|name| !name.is_empty());
+    let bucket = bucket.unwrap_or_else(|| format!("cdkd-state-{}", client.account));
+    let prefix = value("StatePrefix");
+
+    // The present bucket may be gone, which is a reason to name another.
+    let left = client.stacks_missing_at(&bucket, &prefix).await.unwrap_or_default();
+    if !left.is_empty() {
+        let names: Vec<String> = left.iter().map(ToString::to_string).collect();
+        terminal.announce(&format!(
+            "warning: `{bucket}` has no state records of {} under `{prefix}/`. These stacks keep running, but cdkd no \
+             longer manages them, and a deploy would create their resources a second time. Copy the state first; see \
+             docs/reference/storage.md.",
+            abridged(&names, NAMED, ", ")
+        ));
+    }
+}
+
+/// Shows a step of the installation. Pipelines need only some of them.
+fn show_step(terminal: &Terminal, line: &str) {
+    if terminal.is_interactive() { terminal.status(line) } else { terminal.note(line) }
+}
+
+/// Returns the commands that install a package.
+fn commands(client: &Client, package: &Package, options: InstallOptions, is_first: bool) -> Vec<String> {
+    let storage = client.artifact_storage(package);
+    let bucket = &storage.bucket;
+    let folder = print::quoted(&package.folder().to_string_lossy());
+    let InstallOptions { mut parameters, role, tags } = options;
+    parameters.extend(client.parameters_of(package));
+    if is_first {
+        parameters.extend(Client::parameters_of_new(package, &parameters));
+    }
+    let pairs = |pairs: &BTreeMap<String, String>| {
+        let words = pairs.iter().map(|(name, value)| print::quoted(&format!("{name}={value}")));
+        words.collect::<Vec<_>>().join(" ")
+    };
+    let role = role.map(|role| format!(" --role-arn {}", print::quoted(&role))).unwrap_or_default();
+    let tags = if tags.is_empty() { String::new() } else { format!(" --tags {}", pairs(&tags)) };
+    let template = print::quoted(&package.folder().join("template.yaml").to_string_lossy());
+    vec![
+        format!("aws s3 mb s3://{bucket}"),
+        format!("aws s3 cp --recursive {folder} s3://{bucket}/{}", storage.prefix),
+        format!(
+            "aws cloudformation deploy --stack-name cdkd --template-file {template} --s3-bucket {bucket} \
+             --capabilities CAPABILITY_NAMED_IAM --parameter-overrides {}{role}{tags}",
+            pairs(&parameters)
+        ),
+    ]
+}
+
+/// Fails with `RunsAtWork` if there are any.
+async fn refuse_during_runs(client: &Client) -> Result<()> {
+    let mut names = Vec::new();
+    for machine in Machine::ALL {
+        let runs = match client.running(machine).await {
+            // An installation that was interrupted lacks its state machines.
+            Err(error) if error.is(Code::NotInstalled) => continue,
+            runs => runs?,
+        };
+        names.extend(runs.iter().map(|run| format!("{} {}", machine.name(), run.name())));
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    let message = format!("runs are in progress: {}", names.join(", "));
+    Err(Error::of(Code::RunsAtWork, message).hint("wait until they have ended, or add `--now`"))
+}
+
+#[derive(Args)]
+pub struct Uninstall {
+    /// Deletes the state bucket and asset storage, too; refused while stacks are deployed
+    #[arg(long)]
+    everything: bool,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+    /// Removes cdkd even while runs are in progress, which makes them fail
+    #[arg(long)]
+    now: bool,
+}
+
+impl Uninstall {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let destroy = json!({ "action": "destroy", "includeStateBucket": true });
+        if config.print {
+            if self.everything {
+                print::invoke(config, terminal, "cdkd-bootstrap", &destroy);
+            }
+            for purpose in ["runs", "uploads"] {
+                let bucket = format!("cdkd-{purpose}-{}-{}", client.account, client.region);
+                print::command(config, terminal, &format!("aws s3 rm --recursive s3://{bucket}"));
+            }
+            print::command(config, terminal, "aws cloudformation delete-stack --stack-name cdkd");
+            return Ok(());
+        }
+        if !self.now {
+            refuse_during_runs(&client).await?;
+        }
+        // A stack that CloudFormation has failed to create names no state bucket, so records are read only if they are needed.
+        let on_record = if self.everything || !self.yes { stacks_on_record(&client).await? } else { None };
+        let has_storage = on_record.is_some();
+        let stacks = on_record.unwrap_or_default();
+        if self.everything && !stacks.is_empty() {
+            // The function refuses this, and says why. That has to happen before the first region loses its storage.
+            let trial = json!({ "action": "destroy", "includeStateBucket": true, "dryRun": true });
+            client.invoke("cdkd-bootstrap", &trial).await?;
+        }
+        if self.everything {
+            let doomed = storage_to_delete(&client, has_storage).await?;
+            terminal.announce(&format!("This permanently deletes:\n  - {}", doomed.join("\n  - ")));
+        }
+        if !self.yes {
+            if !stacks.is_empty() && !self.everything {
+                let names: Vec<String> = stacks.iter().map(|stack| stack.key.to_string()).collect();
+                terminal.note(&format!(
+                    "These stacks keep running, and their state is kept, so that a later installation can take them over: {}",
+                    names.join(", ")
+                ));
+            }
+            let place = format!("account {}, region {}", client.account, client.region);
+            let storage = if self.everything { ", and delete all this" } else { "" };
+            if !terminal.confirm(&format!("Remove cdkd from {place}{storage}?"))? {
+                return Ok(());
+            }
+        }
+
+        // The parameters are gone with the stack, also if its delete is interrupted.
+        if let Some(command) = command_to_install_again(&client).await? {
+            terminal.print(&format!(
+                "This command installs cdkd with the same rules and settings again:\n{command}"
+            ));
+        }
+        if self.everything && has_storage {
+            destroy_storage(&client, terminal).await?;
+        } else if self.everything {
+            terminal.note("the state bucket does not exist, so cdkd cannot find its asset buckets and repositories, and does not delete them");
+        }
+        client.uninstall(&|line| show_step(terminal, line)).await?;
+        terminal.clear();
+        terminal.print("cdkd is removed.");
+        Ok(())
+    }
+}
+
+/// Returns the deployed stacks, or `None` if there is no state bucket, as after an interrupted `install` or `uninstall --everything`.
+async fn stacks_on_record(client: &Client) -> Result<Option<Vec<DeployedStack>>> {
+    match client.stacks().await {
+        Err(error) if error.hint.as_ref().is_some_and(|hint| hint.starts_with(STATE_BUCKET_DELETED)) => {
+            Ok(None)
+        }
+        stacks => stacks.map(Some),
+    }
+}
+
+/// Returns the command that sets the parameters of the installation, unless all have their defaults.
+async fn command_to_install_again(client: &Client) -> Result<Option<String>> {
+    let Some(installation) = client.installation().await? else { return Ok(None) };
+    let chosen = client.chosen_parameters(&installation).await;
+
+    let mut command = NextCommand::install();
+    for (name, value) in &chosen {
+        command = command.with_parameter(name, value);
+    }
+    Ok((!chosen.is_empty()).then(|| command.line()))
+}
+
+async fn storage_info(client: &Client) -> Result<StorageInfo> {
+    Ok(StorageInfo::read(&client.query("cdkd-bootstrap", &json!({ "action": "info" })).await?)?)
+}
+
+/// Names the buckets and repositories that `--everything` deletes.
+async fn storage_to_delete(client: &Client, has_state_bucket: bool) -> Result<Vec<String>> {
+    let mut doomed = Vec::new();
+    if has_state_bucket {
+        let info = storage_info(client).await?;
+        doomed.push(format!("the state bucket {} with all versions", info.state_bucket));
+
+        for storage in &info.assets {
+            let trial = json!({ "action": "destroy", "region": storage.region, "dryRun": true });
+            let response = client.invoke("cdkd-bootstrap", &trial).await?;
+            doomed.extend(show::items(&response["would"]).map(show::plain));
+        }
+        // A marker is only an object in the state bucket.
+        doomed.retain(|what| !what.starts_with("the marker"));
+    }
+
+    let bucket = |purpose: &str| format!("cdkd-{purpose}-{}-{}", client.account, client.region);
+    doomed.push(format!("the bucket {} with the plans and results of runs", bucket("runs")));
+    doomed.push(format!("the bucket {} with the uploaded apps", bucket("uploads")));
+
+    let artifacts = bucket("artifacts");
+    let installation = client.installation().await?;
+    if installation.is_some_and(|found| found.parameters.get("ArtifactBucket") == Some(&artifacts)) {
+        doomed.push(format!("the bucket {artifacts} with the code of cdkd"));
+    }
+    Ok(doomed)
+}
+
+/// Deletes the asset storage of all regions, and then the state bucket.
+async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
+    let info = storage_info(client).await?;
+    let mut regions: Vec<&str> = info.assets.iter().map(|storage| storage.region.as_str()).collect();
+    if regions.is_empty() {
+        regions.push(client.region.as_str());
+    }
+    for (position, region) in regions.iter().enumerate() {
+        let payload = json!({
+            "action": "destroy", "region": region, "includeStateBucket": position + 1 == regions.len(),
+        });
+        terminal.status(&format!("deleting the storage of {region}"));
+        while client.invoke("cdkd-bootstrap", &payload).await?["done"] == false {}
+    }
+    Ok(())
+}

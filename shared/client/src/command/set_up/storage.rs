@@ -1,0 +1,113 @@
+//! `bootstrap` and `state info`: the storage of assets and of state.
+
+use cdkd_client::Result;
+use cdkd_core::assets::info::StorageInfo;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::config::Config;
+use crate::screen::print;
+use crate::screen::terminal::{Terminal, table};
+
+const FUNCTION: &str = "cdkd-bootstrap";
+
+#[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
+pub struct Bootstrap {
+    /// The region; defaults to the region of the installation
+    #[arg(id = "storage_region", value_name = "REGION")]
+    region: Option<String>,
+    /// The name of the bucket for files
+    #[arg(long, value_name = "NAME")]
+    asset_bucket: Option<String>,
+    /// The name of the repository for container images
+    #[arg(long, value_name = "NAME")]
+    container_repo: Option<String>,
+    /// Also applies the settings to existing storage
+    #[arg(long, short)]
+    force: bool,
+    /// Creates no storage, and silences the notice about `cdk gc` for the region
+    #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "destroy"])]
+    no_assets: bool,
+    /// Deletes the storage of the region, unless a stack uses it
+    #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "force"])]
+    destroy: bool,
+    /// Skips the confirmation prompt of `--destroy`
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Bootstrap {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let mut payload = json!({
+            "action": self.destroy.then_some("destroy"), "region": self.region.as_ref().or(config.region.as_ref()), "assetBucket": self.asset_bucket,
+            "containerRepo": self.container_repo, "force": self.force.then_some(true),
+            "assets": self.no_assets.then_some(false), "useCdkBootstrapAssets": self.no_assets.then_some(true),
+        });
+        payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+        let asks = self.destroy && !self.yes && !config.print;
+        if asks && !terminal.confirm("Delete the asset storage of the region?")? {
+            return Ok(());
+        }
+        invoke(&payload, config, terminal).await.map(drop)
+    }
+}
+
+#[derive(Subcommand)]
+pub enum State {
+    /// Shows where state and assets are kept
+    Info,
+    /// Restores the state record of a stack after the record was deleted, damaged or overwritten
+    Restore(crate::maintain::restore::Restore),
+}
+
+pub async fn info(config: &Config, terminal: &Terminal) -> Result<()> {
+    let Some(response) = invoke(&json!({ "action": "info" }), config, terminal).await? else { return Ok(()) };
+    let info = StorageInfo::read(&response)?;
+    let mut rows = vec![
+        vec!["state bucket".to_owned(), info.state_bucket],
+        vec!["prefix".to_owned(), info.prefix],
+        vec!["region".to_owned(), info.region],
+        vec!["stacks".to_owned(), info.stacks.to_string()],
+        vec!["records".to_owned(), info.records.to_string()],
+    ];
+    rows.extend(
+        info.versions.iter().map(|(version, count)| vec![format!("of version {version}"), count.to_string()]),
+    );
+    rows.extend(info.unreadable.into_iter().map(|record| vec!["unreadable".to_owned(), record]));
+    let name = |name: Option<String>, exists| {
+        name.unwrap_or_default() + if exists == Some(false) { " (missing)" } else { "" }
+    };
+    for storage in info.assets {
+        let bucket = name(storage.asset_bucket, storage.asset_bucket_exists);
+        let names = format!("{bucket}, {}", name(storage.container_repo, storage.container_repo_exists));
+        rows.push(vec![
+            format!("assets in {}", storage.region),
+            storage.error.map_or(names, |error| error.message),
+        ]);
+    }
+    terminal.print(&table(&rows));
+    Ok(())
+}
+
+/// Invokes the function until it is done, and prints its message. Returns its response if more may be said to a person.
+async fn invoke(payload: &Value, config: &Config, terminal: &Terminal) -> Result<Option<Value>> {
+    if config.print {
+        print::invoke(config, terminal, FUNCTION, payload);
+        return Ok(None);
+    }
+    let client = connect(config, terminal).await?;
+    let response = loop {
+        let response = client.invoke(FUNCTION, payload).await?;
+        if response["done"] != false {
+            break response;
+        }
+    };
+    terminal.print(&if config.json {
+        format!("{response:#}")
+    } else {
+        terminal.fit_result(response["message"].as_str().unwrap_or_default())
+    });
+    Ok(if config.json { None } else { Some(response) })
+}

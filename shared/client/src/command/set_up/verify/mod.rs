@@ -1,0 +1,235 @@
+//! `verify` takes sample apps through their life with the cdkd that is installed in an account, and shows how long it takes. Nothing of
+//! the apps is left afterwards, even if it is interrupted.
+//!
+//! The names of all stacks and exports begin with a prefix, so nothing meets what the account has.
+
+mod compare;
+mod experiments;
+mod leftovers;
+mod model;
+mod release;
+mod report;
+mod routes;
+mod run;
+mod samples;
+mod scenarios;
+mod secret;
+mod timings;
+mod workbench;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::name::RecordKey;
+use cdkd_core::{Code, NextCommand};
+use clap::Args;
+use signal_hook::consts::TERM_SIGNALS;
+
+use self::experiments::Experiment;
+use self::leftovers::Inventory;
+use self::report::{Report, Row};
+use self::run::ScenarioRun;
+use self::scenarios::{SCENARIOS, SLOW, Scenario};
+use self::timings::Timings;
+use self::workbench::Workbench;
+use crate::account::connect;
+use crate::app::settings::write;
+use crate::config::Config;
+use crate::screen::terminal::Terminal;
+
+/// An estimate for the four runs of a scenario.
+const MINUTES_PER_SCENARIO: usize = 3;
+
+const OFFER_OF_SLOW: &str = "`--only slow` tries containers, a load balancer, CloudFront and a database, and says first what they cost.";
+
+/// The prices are those of the load balancer, the instance with its storage, the task, three public addresses and two builds.
+const COST_OF_SLOW: &str = "The scenario `slow` costs more: about 0.08 USD per hour at the prices of us-east-1, and 0.05 USD for its builds. \
+    Expect it to take up to an hour. Its load balancer and its distribution show one line of text to everybody.";
+
+#[derive(Args)]
+pub struct Verify {
+    /// The prefix of all stack names: letters, digits and hyphens, starting with a letter
+    #[arg(long, value_name = "PREFIX", value_parser = prefix, default_value = "CdkdVerify")]
+    stack_prefix: String,
+    /// Runs only these scenarios; `slow` runs only if it is named here
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    only: Vec<String>,
+    /// The file for the report, which has no account ids
+    #[arg(long, value_name = "FILE", default_value = "cdkd-verify.md")]
+    report: PathBuf,
+    /// Skips the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn prefix(text: &str) -> std::result::Result<String, String> {
+    let ok = text.len() <= 40
+        && text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
+    if ok {
+        Ok(text.to_owned())
+    } else {
+        Err("use up to 40 letters, digits and hyphens, first a letter".into())
+    }
+}
+
+impl Verify {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
+        let scenarios = self.scenarios(config)?;
+        let client = connect(config, terminal).await?;
+        // Nothing is announced that could not begin.
+        let Some(installation) = client.installation().await? else {
+            let message =
+                format!("cdkd is not installed in account {}, region {}", client.account, client.region);
+            return Err(Error::of(Code::NotInstalled, message)
+                .hint(format!("run {}, or set `AWS_REGION`", NextCommand::install())));
+        };
+        let samples = samples::find(terminal)?;
+        self.check_names(&client, &scenarios).await?;
+        terminal.announce_plan(&self.announcement(&client, &scenarios, &samples)?);
+        if !self.yes && !terminal.confirm("Go on?")? {
+            return Ok(ExitCode::FAILURE);
+        }
+        let mut report = Report::new(&client, &installation);
+        write(&self.report, &report.markdown())?;
+        let interrupted = &catch_signals();
+        let inventory = Inventory::default();
+
+        // If the command is killed, the file has the scenarios that have ended, and says that it is incomplete.
+        report.was_interrupted = true;
+        let mut add = |row: Row| {
+            row.in_words().lines().for_each(|line| terminal.row(line));
+            report.rows.push(row);
+            // The last write reports a file that cannot be written.
+            let _written = write(&self.report, &report.markdown());
+        };
+        for scenario in scenarios.into_iter().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
+            let client = &client;
+            let samples = &samples;
+            let prefix = &self.stack_prefix;
+            let run = ScenarioRun {
+                client,
+                scenario,
+                samples,
+                prefix,
+                interrupted,
+                inventory: &inventory,
+                timings: Timings::default(),
+            };
+            // Whatever happens, nothing may be left.
+            let errors = [Box::pin(run.all()).await.err(), run.clean_up().await.err()];
+            add(Row::new(scenario.name, run.timings, errors));
+        }
+
+        for experiment in self.experiments().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
+            let key = RecordKey::parse(&experiment.stack(&self.stack_prefix), client.region.as_str())?;
+            let mut bench = Workbench {
+                client: &client,
+                key,
+                inventory: &inventory,
+                created: Vec::new(),
+                timings: Timings::default(),
+            };
+
+            let began = Instant::now();
+            let errors = [Box::pin(experiment.play(&mut bench)).await.err(), bench.clean_up().await.err()];
+            bench.timings.note("total", began);
+            add(Row::new(experiment.name(), bench.timings, errors));
+        }
+
+        let left = inventory.search(&client, &self.stack_prefix).await;
+        add(Row::new("leftovers", Timings::default(), [left.err(), None]));
+
+        report.was_interrupted = interrupted.load(Ordering::Relaxed);
+        write(&self.report, &report.markdown())?;
+        terminal.print(&if config.json { report.json() } else { report.summary(&self.report) });
+        Ok(if report.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+
+    fn experiments(&self) -> impl Iterator<Item = Experiment> {
+        Experiment::ALL.into_iter().filter(|experiment| self.is_wanted(experiment.name()))
+    }
+
+    fn is_wanted(&self, name: &str) -> bool {
+        if self.only.is_empty() { name != SLOW } else { self.only.iter().any(|only| only == name) }
+    }
+
+    fn scenarios(&self, config: &Config) -> Result<Vec<&'static Scenario>> {
+        if config.print {
+            return Err(Error::of(Code::InvalidInput, "`verify` has no equivalent commands to print"));
+        }
+        let names: Vec<_> = SCENARIOS
+            .iter()
+            .map(|scenario| scenario.name)
+            .chain(Experiment::ALL.map(Experiment::name))
+            .collect();
+        if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
+            let error = Error::of(Code::InvalidInput, format!("there is no scenario `{unknown}`"));
+            return Err(error.hint(format!("there are {}", names.join(", "))));
+        }
+        Ok(SCENARIOS.iter().filter(|scenario| self.is_wanted(scenario.name)).collect())
+    }
+
+    /// Refuses to begin if a stack exists that a scenario would change and destroy.
+    async fn check_names(&self, client: &Client, scenarios: &[&Scenario]) -> Result<()> {
+        let mut names: Vec<String> =
+            scenarios.iter().flat_map(|scenario| scenario.stacks(&self.stack_prefix)).collect();
+        names.extend(self.experiments().map(|experiment| experiment.stack(&self.stack_prefix)));
+        let deployed = client.stacks().await?;
+        names.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let destroy = NextCommand::destroy_named(names.iter().map(String::as_str), None);
+        let names = names.join(" ");
+        Err(Error::of(Code::InvalidInput, format!("these stacks exist already: {names}"))
+            .hint(format!("choose another `--stack-prefix`, or run {destroy}")))
+    }
+
+    /// Says what will be made and what it may cost.
+    fn announcement(&self, client: &Client, scenarios: &[&Scenario], samples: &Path) -> Result<String> {
+        let account = &client.account;
+        let region = &client.region;
+        let prefix = &self.stack_prefix;
+        let mut apps = scenarios
+            .iter()
+            .map(|scenario| Ok((scenario.name, scenario.resources(samples)?, scenario.about)))
+            .collect::<Result<Vec<_>>>()?;
+        apps.extend(
+            self.experiments()
+                .map(|experiment| (experiment.name(), experiment.resources(), experiment.about())),
+        );
+        let minutes = MINUTES_PER_SCENARIO * apps.len();
+        let lines: Vec<String> = apps
+            .iter()
+            .map(|(name, count, about)| format!("  {name:12} {count:3} resources: {about}"))
+            .collect();
+        let slow = if self.is_wanted(SLOW) { COST_OF_SLOW } else { OFFER_OF_SLOW };
+        Ok(format!(
+            "This deploys sample apps to account {account}, region {region}, and destroys them again:\n\n{}\n\nThe names of the stacks \
+             begin with `{prefix}`. It takes an estimated {minutes} minutes, and costs a few cents: most is free below some thousand \
+             calls, and the VPC endpoint of `shop` costs 0.02 USD per hour. Log groups that functions create stay, as they do with \
+             CloudFormation, and assets stay until `cdkdctl gc`.\n\n{slow}",
+            lines.join("\n")
+        ))
+    }
+}
+
+/// Returns a flag that says whether the command was asked to end.
+fn catch_signals() -> Arc<AtomicBool> {
+    let interrupted = Arc::new(AtomicBool::new(false));
+    #[cfg(unix)]
+    let signals = TERM_SIGNALS.iter().chain(&[signal_hook::consts::SIGHUP]);
+    #[cfg(not(unix))]
+    let signals = TERM_SIGNALS.iter();
+    for signal in signals {
+        // Without a handler, the signal ends the command, and the next one names the stacks that are left.
+        let _registered = signal_hook::flag::register(*signal, Arc::clone(&interrupted));
+    }
+    crate::screen::interrupt::end_command_at_second(Arc::clone(&interrupted));
+    interrupted
+}

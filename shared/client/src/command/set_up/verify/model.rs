@@ -1,0 +1,94 @@
+//! How long AWS would take by the durations of the emulator, on which the modelled figures of the manual rest.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::state::{DeletionPolicy, Record, ResourceState};
+
+/// A row has a resource type, an operation and its seconds.
+const DURATIONS: &str = include_str!("../../../../../../infra/local/localaws/durations.tsv");
+
+/// The seconds of an operation that the table lacks, as in the emulator.
+const USUAL_SECONDS: f32 = 3.0;
+
+/// Returns the seconds that take a stack from one record to the other: the longest chain of creates and updates, and then that of the
+/// deletes. `None` stands for a stack that does not exist.
+pub fn critical_path(before: Option<&Record>, after: Option<&Record>) -> f32 {
+    let find = |record: Option<&Record>, address: &ResourceAddress| record?.resource(address.as_str());
+
+    let change = |address: &ResourceAddress, state: &ResourceState| match find(before, address) {
+        Some(old) if old.id() == state.id() && old.properties() == state.properties() => 0.0,
+        Some(old) if old.id() == state.id() => seconds(state, "update"),
+        _ => seconds(state, "create"),
+    };
+    let delete = |address: &ResourceAddress, state: &ResourceState| match find(after, address) {
+        Some(new) if new.id() == state.id() => 0.0,
+        _ if state.deletion_policy() == Some(DeletionPolicy::Retain) => 0.0,
+        _ => seconds(state, "delete"),
+    };
+
+    after.map_or(0.0, |record| longest_chain(record, change))
+        + before.map_or(0.0, |record| longest_chain(record, delete))
+}
+
+fn seconds(state: &ResourceState, operation: &str) -> f32 {
+    let start = format!("{}\t{operation}\t", state.type_name());
+    let row = DURATIONS.lines().find_map(|line| line.strip_prefix(&start));
+    row.and_then(|rest| rest.split('\t').next()?.parse().ok()).unwrap_or(USUAL_SECONDS)
+}
+
+/// Each round finds the chains that have one more resource.
+fn longest_chain(record: &Record, seconds_of: impl Fn(&ResourceAddress, &ResourceState) -> f32) -> f32 {
+    let resources: Vec<_> = record
+        .resource_states()
+        .map(|(address, state)| (address, state, seconds_of(address, state)))
+        .collect();
+
+    let mut ends = BTreeMap::new();
+    for _ in &resources {
+        for (address, state, seconds) in &resources {
+            let start = state.depends_on().filter_map(|need| ends.get(need).copied()).fold(0.0, f32::max);
+            ends.insert(*address, start + seconds);
+        }
+    }
+    ends.into_values().fold(0.0, f32::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use cdkd_core::name::RecordKey;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns the record of an API with a stage, beside a resource of a type that the table lacks.
+    fn record(id_of_stage: &str, properties_of_stage: &Value) -> Record {
+        let resources = json!({
+            "Stage": {
+                "physicalId": id_of_stage, "resourceType": "AWS::ApiGateway::Stage",
+                "properties": properties_of_stage, "dependencies": ["Api"],
+            },
+            "Api": { "physicalId": "api", "resourceType": "AWS::ApiGateway::RestApi", "properties": {} },
+            "Other": { "physicalId": "other", "resourceType": "Custom::Other", "properties": {}, "deletionPolicy": "Retain" },
+        });
+        let record = json!({ "version": 9, "stackName": "Shop", "region": "us-east-1", "resources": resources, "outputs": {}, "lastModified": 0 });
+        Record::parse(record.to_string().as_bytes(), &RecordKey::parse("Shop", "us-east-1").unwrap()).unwrap()
+    }
+
+    #[test]
+    fn only_what_changes_counts_and_dependencies_add_up() {
+        let first = record("one", &json!({}));
+        let updated = record("one", &json!({ "Description": "new" }));
+        let replaced = record("two", &json!({}));
+
+        for (before, after, expected) in [
+            (None, Some(&first), "5.3"),
+            (Some(&first), Some(&first), "0.0"),
+            (Some(&first), Some(&updated), "1.7"),
+            (Some(&first), Some(&replaced), "4.2"),
+            (Some(&first), None, "2.3"),
+        ] {
+            assert_eq!(format!("{:.1}", critical_path(before, after)), expected);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! What `verify` has found, in a form that can be attached to a bug report.
+
+use std::env::consts::{ARCH, OS};
+use std::path::Path;
+
+use cdkd_client::{Client, Error, Installation};
+use serde::Serialize;
+use serde_json::json;
+
+use super::timings::Timings;
+use crate::screen::show::person;
+
+/// Explains the figures in parentheses.
+const ABOUT_MODEL: &str = "Modelled seconds are the work of AWS in the slowest stack of a step, by the durations of cdkd's emulator.";
+
+#[derive(Serialize)]
+pub struct Row {
+    scenario: &'static str,
+    #[serde(flatten)]
+    timings: Timings,
+    errors: Vec<String>,
+}
+
+impl Row {
+    pub fn new(scenario: &'static str, timings: Timings, errors: [Option<Error>; 2]) -> Self {
+        Self {
+            scenario,
+            timings,
+            errors: errors.into_iter().flatten().map(|error| error.to_string()).collect(),
+        }
+    }
+
+    pub fn in_words(&self) -> String {
+        let steps = self.timings.in_words().map(|step| format!(", {step}"));
+        let errors = self.errors.iter().flat_map(|error| error.lines()).map(|line| format!("\n    {line}"));
+        let outcome = if self.errors.is_empty() { "passed" } else { "failed" };
+        format!("{}: {outcome}{}", self.scenario, steps.chain(errors).collect::<String>())
+    }
+}
+
+pub struct Report {
+    pub rows: Vec<Row>,
+    pub was_interrupted: bool,
+    facts: Vec<(&'static str, String)>,
+    /// The name of the user, or of the role with its session.
+    caller: String,
+}
+
+impl Report {
+    pub fn new(client: &Client, installation: &Installation) -> Self {
+        let mut facts = vec![
+            ("cdkdctl", format!("{} on {OS} {ARCH}", cdkd_version::RELEASE)),
+            ("region", client.region.to_string()),
+        ];
+        for name in ["ArtifactPrefix", "Architecture", "MemorySize", "PermissionDelay", "ServiceCalls"] {
+            facts.extend(installation.parameters.get(name).map(|value| (name, value.clone())));
+        }
+        Self { rows: Vec::new(), was_interrupted: false, facts, caller: person(&client.caller).to_owned() }
+    }
+
+    pub fn has_passed(&self) -> bool {
+        !self.was_interrupted && self.rows.iter().all(|row| row.errors.is_empty())
+    }
+
+    fn verdict(&self) -> &'static str {
+        match self.rows.as_slice() {
+            _ if self.was_interrupted => "The command was interrupted.",
+            [] => "No scenario has ended.",
+            _ if self.has_passed() => "All scenarios have passed.",
+            _ => "Not all scenarios have passed.",
+        }
+    }
+
+    pub fn summary(&self, file: &Path) -> String {
+        format!("{} The report is in {}.", self.verdict(), file.display())
+    }
+
+    pub fn json(&self) -> String {
+        format!("{:#}", json!({ "passed": self.has_passed(), "scenarios": self.rows }))
+    }
+
+    pub fn markdown(&self) -> String {
+        let facts = self.facts.iter().map(|(name, value)| format!("{name}: {value}"));
+        let lines: Vec<String> =
+            facts.chain([String::new()]).chain(self.rows.iter().map(Row::in_words)).collect();
+        // Indented lines are code, so nothing in an error is taken for markup.
+        let lines =
+            lines.join("\n").replace('\n', "\n    ").replace(&format!("/{}", self.caller), "/<caller>");
+        without_accounts(&format!("# cdkdctl verify\n\n{}\n\n    {lines}\n\n{ABOUT_MODEL}\n", self.verdict()))
+    }
+}
+
+/// Replaces each number with twelve digits.
+fn without_accounts(text: &str) -> String {
+    let letters: Vec<char> = text.chars().collect();
+    let runs = letters.chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
+    let is_account = |run: &[char]| run.len() == 12 && run.iter().all(char::is_ascii_digit);
+    runs.map(|run| if is_account(run) { "<account>".to_owned() } else { run.iter().collect() }).collect()
+}
+
+#[test]
+fn a_report_names_neither_an_account_nor_the_caller() {
+    let denied =
+        "arn:aws:sts::123456789012:assumed-role/admin/ada may not read cdkd-runs-210987654321-eu-west-1";
+    let rows = vec![Row::new("webapp", Timings::default(), [Some(Error::new("AccessDenied", denied)), None])];
+    let report = Report { rows, was_interrupted: false, facts: Vec::new(), caller: "admin/ada".to_owned() };
+    let expected = "arn:aws:sts::<account>:assumed-role/<caller> may not read cdkd-runs-<account>-eu-west-1";
+    assert!(report.markdown().contains(expected) && !report.has_passed(), "{}", report.markdown());
+}

@@ -1,0 +1,287 @@
+//! Takes a sample app through its life.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use cdkd_archive::Archive;
+use cdkd_client::{Client, Error, Machine, Outcome, Result};
+use cdkd_core::{Code, NextCommand};
+use serde_json::{Value, json};
+
+use super::leftovers::Inventory;
+use super::scenarios::{Course, Scenario};
+use super::timings::Timings;
+use super::{compare, routes, secret};
+use crate::app::settings::unusable;
+use crate::screen::follow::now;
+
+/// How long a run creates resources before it is stopped, in milliseconds. If it has got through in that time, the next one has less.
+const PAUSES_BEFORE_STOP: [u64; 3] = [300, 100, 0];
+
+/// After this time, stacks that take turns are taken to wait for each other.
+const LONGEST_IN_ORDER: Duration = Duration::from_mins(15);
+
+/// A scenario that is being carried out.
+pub struct ScenarioRun<'p> {
+    pub client: &'p Client,
+    pub scenario: &'p Scenario,
+    pub samples: &'p Path,
+    pub prefix: &'p str,
+    pub interrupted: &'p AtomicBool,
+    pub inventory: &'p Inventory,
+    pub timings: Timings,
+}
+
+impl ScenarioRun<'_> {
+    pub async fn all(&self) -> Result<()> {
+        let began = now();
+        let app = self.upload(false).await?;
+        match self.scenario.course {
+            Course::Compared => self.deploy_in_both_ways(&app).await?,
+            Course::Stopped => self.deploy_after_stop(&app).await?,
+            Course::Called => {
+                self.expect("deploy", "deployed", &app).await?;
+                self.call_route("first").await?;
+            }
+            Course::Plain | Course::Searched | Course::InOrder => {
+                self.expect("deploy", "deployed", &app).await?;
+            }
+        }
+        for stack in self.scenario.stacks(self.prefix) {
+            self.inventory.note(self.client, &stack).await;
+        }
+
+        self.expect("unchanged", "unchanged", &app).await?;
+        let changed = self.upload(true).await?;
+        self.expect("change", "deployed", &changed).await?;
+        if self.scenario.course == Course::Called {
+            self.call_route("second").await?;
+        }
+        if self.scenario.course == Course::Searched {
+            for stack in self.scenario.stacks(self.prefix) {
+                secret::search(self.client, &stack, began).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn call_route(&self, route: &str) -> Result<()> {
+        for stack in self.scenario.stacks(self.prefix) {
+            routes::call(self.client, &stack, route).await?;
+        }
+        Ok(())
+    }
+
+    async fn deploy_in_both_ways(&self, app: &str) -> Result<()> {
+        let mut input = self.input(app);
+        input["options"] = json!({ "serviceCalls": false });
+        self.execute(Machine::Deploy, &input).await?.output()?;
+        let controlled = self.models().await?;
+        self.clean_up().await?;
+        self.expect("deploy", "deployed", app).await?;
+        let different = compare::differences(&controlled, &self.models().await?);
+        if different.is_empty() {
+            return Ok(());
+        }
+        Err(Error::of(
+            Code::Unexpected,
+            format!("direct calls create other resources:\n{}", different.join("\n")),
+        ))
+    }
+
+    /// A stop counts only if it has left work for the next run.
+    async fn deploy_after_stop(&self, app: &str) -> Result<()> {
+        for pause in PAUSES_BEFORE_STOP {
+            let was_stopped = self.stop_half_way(app, Duration::from_millis(pause)).await?;
+            if was_stopped && self.timed("deploy", app).await? == "deployed" {
+                return Ok(());
+            }
+            self.clean_up().await?;
+        }
+        Err(Error::of(Code::Unexpected, "every run finished before it could be stopped"))
+    }
+
+    /// Starts a deploy, and stops it while it creates resources. Returns false if it has ended by itself.
+    async fn stop_half_way(&self, app: &str, pause: Duration) -> Result<bool> {
+        let execution = self.client.start(Machine::Deploy, &self.input(app)).await?;
+        let mut seen = Instant::now();
+        while !self.is_applying(&execution).await? {
+            if let Some(outcome) = self.client.poll_with_retries(&execution, &mut seen).await? {
+                return outcome.output().map(|_| false);
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        tokio::time::sleep(pause).await;
+        self.client.stop(&execution).await?;
+        let outcome = self.client.follow(&execution).await?;
+        if outcome.status == "ABORTED" { Ok(true) } else { outcome.output().map(|_| false) }
+    }
+
+    async fn is_applying(&self, execution: &str) -> Result<bool> {
+        match self.client.state(execution).await {
+            // Step Functions is eventually consistent, and may not know a new execution yet.
+            Err(error) if error.code == "ExecutionDoesNotExist" => Ok(false),
+            state => Ok(state?.as_deref() == Some("Apply")),
+        }
+    }
+
+    /// Returns the models of all resources as AWS has them.
+    async fn models(&self) -> Result<compare::Models> {
+        let mut models = BTreeMap::new();
+        for stack in self.scenario.stacks {
+            models.extend(compare::models(self.client, &self.name(stack)).await?);
+        }
+        Ok(models)
+    }
+
+    /// Returns the name that a stack or an export gets.
+    fn name(&self, stack: &str) -> String {
+        self.scenario.name_of(self.prefix, stack)
+    }
+
+    fn input(&self, assembly: &str) -> Value {
+        let mut input = json!({ "assembly": assembly, "stacks": self.scenario.stacks(self.prefix) });
+        if self.scenario.course == Course::InOrder {
+            input["options"] = json!({ "stackConcurrency": 1 });
+        }
+        input
+    }
+
+    /// Uploads an assembly in which the stacks and their exports have other names.
+    async fn upload(&self, is_changed: bool) -> Result<String> {
+        let folder = self.samples.join(self.scenario.app);
+        let read =
+            |name: &str| Archive::of_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
+        let mut archive = read("cdk.out")?;
+        if is_changed {
+            archive = read("cdk.out.changed")?
+                .files()
+                .fold(archive, |all, (name, content)| all.file(name, content.to_vec()));
+        }
+        let text = |name: &str| {
+            let found = archive.files().find(|file| file.0 == name).map(|file| file.1);
+            String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
+        };
+        let mut manifest: Value = text("manifest.json").parse().map_err(|error| unusable(&folder, &error))?;
+        for (id, artifact) in manifest["artifacts"].as_object_mut().into_iter().flatten() {
+            if artifact["type"] == "aws:cloudformation:stack" {
+                artifact["properties"]["stackName"] = json!(self.name(id));
+            }
+        }
+        let names = self.scenario.stacks.iter().map(|stack| format!("{stack}.template.json"));
+        let mut files: Vec<_> = names.map(|name| (name.clone(), text(&name))).collect();
+        rename_exports(&mut files, |export| self.name(export)).map_err(|error| unusable(&folder, &error))?;
+        files.push(("manifest.json".to_owned(), manifest.to_string()));
+        let archive = files.into_iter().fold(archive, |all, (name, text)| all.file(&name, text.into_bytes()));
+        self.client.upload_zip(archive.zip(6).map_err(|error| unusable(&folder, &error))?).await
+    }
+
+    /// Carries out a deploy, notes how long it took, and returns its outcome.
+    async fn timed(&self, step: &'static str, assembly: &str) -> Result<Value> {
+        let input = self.input(assembly);
+        let run = Box::pin(self.execute(Machine::Deploy, &input));
+        let outcome = self.timings.time(step, self.client, &self.scenario.stacks(self.prefix), run).await?;
+        Ok(outcome.output()?["outcome"].take())
+    }
+
+    async fn expect(&self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
+        let outcome = self.timed(step, assembly).await?;
+        if outcome == expected {
+            return Ok(());
+        }
+        Err(Error::of(
+            Code::Unexpected,
+            format!("the outcome of the step `{step}` is {outcome}, not `{expected}`"),
+        ))
+    }
+
+    /// Starts an execution and waits for its end. A deploy is stopped if there is a reason to give it up.
+    async fn execute(&self, machine: Machine, input: &Value) -> Result<Outcome> {
+        let execution = self.client.start(machine, input).await?;
+        tokio::select! {
+            outcome = self.client.follow(&execution) => outcome,
+            reason = self.reason_to_give_up(), if machine == Machine::Deploy => {
+                self.client.stop(&execution).await?;
+                self.client.follow(&execution).await?;
+                Err(reason)
+            }
+        }
+    }
+
+    async fn reason_to_give_up(&self) -> Error {
+        let began = Instant::now();
+        while !self.interrupted.load(Ordering::Relaxed) {
+            if self.scenario.course == Course::InOrder && began.elapsed() > LONGEST_IN_ORDER {
+                return Error::of(
+                    Code::Unexpected,
+                    "the deploy does not end, so its stacks may wait for each other",
+                );
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        Error::of(Code::Interrupted, "the scenario was interrupted")
+    }
+
+    pub async fn clean_up(&self) -> Result<()> {
+        let stacks = self.scenario.stacks(self.prefix);
+        for stack in &stacks {
+            self.inventory.note(self.client, stack).await;
+        }
+
+        let input = json!({ "stacks": stacks });
+        let run = Box::pin(self.execute(Machine::Destroy, &input));
+        let outcome = self.timings.time("destroy", self.client, &stacks, run).await?;
+        match outcome.output() {
+            // The first run has failed before it made a stack.
+            Err(error) if error.code == "StackNotFound" => Ok(()),
+            other => other.map(drop).map_err(|error| {
+                let stacks = self.scenario.stacks(self.prefix);
+                let destroy = NextCommand::destroy_named(stacks.iter().map(String::as_str), None);
+                error.hint(format!("resolve the cause, and run {destroy}"))
+            }),
+        }
+    }
+}
+
+/// Gives the exports of templates other names, also where the templates import them. Export names are unique in an
+/// account and region, so without this an app could not be deployed beside another copy of it.
+fn rename_exports(
+    templates: &mut [(String, String)],
+    name: impl Fn(&str) -> String,
+) -> serde_json::Result<()> {
+    let mut exports = BTreeSet::new();
+    for (_, text) in templates.iter() {
+        let template: Value = serde_json::from_str(text)?;
+        let outputs = template["Outputs"].as_object().into_iter().flatten();
+        exports
+            .extend(outputs.filter_map(|(_, output)| output["Export"]["Name"].as_str().map(str::to_owned)));
+    }
+    for (_, text) in templates {
+        for export in &exports {
+            *text = text.replace(&format!("\"{export}\""), &format!("\"{}\"", name(export)));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn exports_and_their_imports_get_another_name() {
+    let template = |name: &str, text: &str| (name.to_owned(), text.to_owned());
+    let mut templates = [
+        template("P", r#"{"Outputs": {"Arn": {"Value": "arn", "Export": {"Name": "arn-of-p"}}}}"#),
+        template("C", r#"{"Properties": {"Name": "my-arn-of-p", "Arn": {"Fn::ImportValue": "arn-of-p"}}}"#),
+    ];
+    rename_exports(&mut templates, |export| format!("Try-{export}")).expect("templates are JSON");
+    assert_eq!(
+        templates,
+        [
+            template("P", r#"{"Outputs": {"Arn": {"Value": "arn", "Export": {"Name": "Try-arn-of-p"}}}}"#),
+            template(
+                "C",
+                r#"{"Properties": {"Name": "my-arn-of-p", "Arn": {"Fn::ImportValue": "Try-arn-of-p"}}}"#
+            ),
+        ]
+    );
+}

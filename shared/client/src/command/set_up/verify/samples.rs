@@ -1,0 +1,48 @@
+//! Finds the sample apps, or packs them in a checkout.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, io};
+
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
+
+use crate::app::settings::variable;
+use crate::screen::terminal::Terminal;
+use crate::set_up::find_package::Functions;
+
+/// Returns the folder with the sample apps.
+pub fn find(terminal: &Terminal) -> Result<PathBuf> {
+    let (Functions::Built(package) | Functions::InRepository { folder: package, .. }) = Functions::find();
+    let samples = package.join("samples");
+    if samples.is_dir() {
+        return Ok(samples);
+    }
+    if variable("CDKD_PACKAGE").is_none()
+        && let Some(checkout) = checkout()
+    {
+        terminal.note("packing the sample apps of the checkout");
+        return pack(&checkout);
+    }
+    Err(Error::of(Code::FileUnusable, format!("the package {} has no sample apps", package.display())).hint(
+        "the release archives and npm packages of cdkd contain them; or run the command in a checkout of cdkd",
+    ))
+}
+
+/// Returns the checkout in which this program was built, or else the one in which it runs.
+fn checkout() -> Option<PathBuf> {
+    let places = [env::current_exe(), env::current_dir()];
+    let mut folders = places.iter().flatten().flat_map(|place| place.ancestors());
+    folders.find(|folder| folder.join("xtask/build/src/samples.rs").is_file()).map(Path::to_owned)
+}
+
+fn pack(checkout: &Path) -> Result<PathBuf> {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["xtask", "package", "--reuse", "--samples", "--out=target/verify"]).current_dir(checkout);
+    let why = match cargo.stdin(Stdio::null()).stdout(io::stderr()).status() {
+        Ok(status) if status.success() => return Ok(checkout.join("target/verify/samples")),
+        Ok(status) => format!("`cargo xtask package` has ended with {status}"),
+        Err(error) => format!("`cargo` did not start: {error}"),
+    };
+    Err(Error::of(Code::FileUnusable, format!("the sample apps are not packed: {why}")))
+}

@@ -1,0 +1,143 @@
+//! The sample apps, and what happens to each of them.
+
+use std::path::Path;
+
+use cdkd_client::Result;
+
+use crate::app::settings::read_json;
+
+/// A sample app and what happens to it.
+pub struct Scenario {
+    pub name: &'static str,
+    /// The folder among the samples. It has the assembly `cdk.out`, and in `cdk.out.changed` the files that a change gives it.
+    pub app: &'static str,
+    pub stacks: &'static [&'static str],
+    pub about: &'static str,
+    pub course: Course,
+}
+
+/// What a scenario does besides deploying its app, leaving it alone, changing it and destroying it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Course {
+    Plain,
+    /// The first deploy is stopped half way. The next one goes on from there.
+    Stopped,
+    /// The app is deployed and destroyed through Cloud Control alone. What the other deploy creates has to be equal.
+    Compared,
+    /// At the end, all that cdkd has stored is searched for the app's secret.
+    Searched,
+    /// After each deploy, the routes of its APIs are called.
+    Called,
+    /// Only one stack is deployed at a time, so none may start before those from which it imports.
+    InOrder,
+}
+
+/// The scenario that runs only if it is named, because of its time and its cost.
+pub const SLOW: &str = "slow";
+
+pub const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "webapp",
+        app: "webapp",
+        stacks: &["WebApp"],
+        about: "queues, topics, a table, a bucket and a role",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "stopped",
+        app: "webapp",
+        stacks: &["WebApp"],
+        about: "the same; its first run is stopped, and the next one goes on",
+        course: Course::Stopped,
+    },
+    Scenario {
+        name: "compared",
+        app: "webapp",
+        stacks: &["WebApp"],
+        about: "the same; direct calls of services and Cloud Control have to create equal resources",
+        course: Course::Compared,
+    },
+    Scenario {
+        name: "references",
+        app: "references",
+        stacks: &["Producer", "Consumer", "ChainA", "ChainB", "ChainC"],
+        about: "stacks that import from each other",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "assets",
+        app: "assets",
+        stacks: &["Phrases", "Greeter"],
+        about: "functions, a layer and a state machine with code from assets",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "routes",
+        app: "routes",
+        stacks: &["Apis"],
+        about: "a public REST API and HTTP API get a new route to a new function, which is called",
+        course: Course::Called,
+    },
+    Scenario {
+        name: "shop",
+        app: "shop",
+        stacks: &["ShopOrders", "ShopWebsite"],
+        about: "two APIs, a VPC, a website, and CDK's own custom resources",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "secret",
+        app: "secret",
+        stacks: &["Vault"],
+        about: "a function gets a secret, which may be in no object, history or log of cdkd",
+        course: Course::Searched,
+    },
+    Scenario {
+        name: SLOW,
+        app: "slow",
+        stacks: &["Slow"],
+        about: "an image, a service of ECS, a public load balancer, CloudFront and a database",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "macros",
+        app: "macros",
+        stacks: &["Sam"],
+        about: "the assumption that a change set which is never executed has the result of SAM",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "updates",
+        app: "updates",
+        stacks: &["Routes"],
+        about: "the assumption that a temporary stack makes an update that Cloud Control refuses",
+        course: Course::Plain,
+    },
+    Scenario {
+        name: "order",
+        app: "references",
+        stacks: &["Producer", "Consumer", "ChainA", "ChainB", "ChainC"],
+        about: "the assumption that Step Functions starts the items of a Map in their order",
+        course: Course::InOrder,
+    },
+];
+
+impl Scenario {
+    /// Returns the name that a stack or an export gets.
+    pub fn name_of(&self, prefix: &str, stack: &str) -> String {
+        format!("{prefix}-{}-{stack}", self.name)
+    }
+
+    pub fn stacks(&self, prefix: &str) -> Vec<String> {
+        self.stacks.iter().map(|stack| self.name_of(prefix, stack)).collect()
+    }
+
+    /// Returns how many resources the templates have.
+    pub fn resources(&self, samples: &Path) -> Result<usize> {
+        let count = |stack: &&str| {
+            let template = read_json(&samples.join(format!("{}/cdk.out/{stack}.template.json", self.app)))?;
+            Ok(template["Resources"].as_object().map_or(0, serde_json::Map::len))
+        };
+        self.stacks.iter().map(count).sum()
+    }
+}

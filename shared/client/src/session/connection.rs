@@ -1,0 +1,40 @@
+//! The HTTP client, with the proxy and the certificate authorities that the environment names.
+
+use aws_smithy_http_client::proxy::ProxyConfig;
+use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
+use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
+use aws_smithy_http_client::{Builder, Connector};
+use aws_smithy_runtime_api::client::http::SharedHttpClient;
+use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+/// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). An emulator needs none.
+pub(crate) fn http_client(tls: TlsContext) -> SharedHttpClient {
+    let is_local = crate::session::profile::variable("AWS_ENDPOINT_URL").is_some();
+    let proxy = if is_local { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
+    Builder::new().build_with_connector_fn(move |settings, components| {
+        let mut connector = Connector::builder().proxy_config(proxy.clone());
+        connector.set_connector_settings(settings.cloned());
+        connector.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
+        connector.tls_provider(Provider::Rustls(CryptoMode::Ring)).tls_context(tls.clone()).build()
+    })
+}
+
+/// Returns the settings with which only the authorities in a file are trusted, as in the AWS CLI.
+pub(crate) fn trusting(file: &str) -> Result<TlsContext, String> {
+    let unusable = |why: &dyn std::fmt::Display| format!("the CA bundle `{file}` cannot be used: {why}");
+    let bundle = std::fs::read_to_string(file).map_err(|error| unusable(&error))?;
+    let bundle = bundle.trim_start_matches('\u{feff}');
+    // The SDK would panic at a certificate that it cannot parse.
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
+        roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
+    }
+    if roots.is_empty() {
+        return Err(unusable(&"it has no certificate in PEM format"));
+    }
+    let store = TrustStore::empty().with_pem_certificate(bundle);
+    TlsContext::builder().with_trust_store(store).build().map_err(|error| unusable(&error))
+}

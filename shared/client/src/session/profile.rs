@@ -1,0 +1,170 @@
+//! Finds credentials and region in the order of the CDK command line tool, so that an app is deployed to the account
+//! for which it was synthesized.
+
+use std::env;
+use std::iter::successors;
+use std::num::NonZero;
+use std::time::Duration;
+
+use aws_config::environment::EnvironmentVariableCredentialsProvider;
+use aws_config::identity::IdentityCache;
+use aws_config::imds::region::ImdsRegionProvider;
+use aws_config::meta::region::RegionProviderChain;
+use aws_config::profile::{Profile, ProfileFileCredentialsProvider, ProfileSet};
+use aws_config::provider_config::ProviderConfig;
+use aws_config::retry::{RetryConfig, RetryMode};
+use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_credential_types::credential_fn::provide_credentials_fn;
+use aws_credential_types::provider::SharedCredentialsProvider;
+use aws_credential_types::provider::error::CredentialsError;
+use aws_smithy_http_client::tls::TlsContext;
+use aws_types::os_shim_internal::{Env, Fs};
+
+use crate::session::connection::{http_client, trusting};
+use crate::session::mfa;
+use crate::session::mfa::{LONGEST_CHAIN, RolesWithMfa};
+use crate::session::profile_files::{ProfileFiles, is_quoted, name_for_sdk};
+
+/// How long a sign-in may take. A `credential_process` may wait for a person.
+pub(crate) const SIGN_IN: Duration = Duration::from_mins(10);
+
+/// Returns an environment variable, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Returns the configuration that the environment gives.
+pub async fn config() -> SdkConfig {
+    let name = variable("AWS_PROFILE").or_else(|| variable("AWS_DEFAULT_PROFILE"));
+    Box::pin(load(name.as_deref().unwrap_or("default"), false)).await
+}
+
+/// Returns the configuration of a profile. Credentials come from it alone, even if the environment has some. The region
+/// is that of the environment, or else that of the profile, or else that of the default profile.
+pub async fn config_of_profile(name: &str) -> SdkConfig {
+    Box::pin(load(name, true)).await
+}
+
+/// Whether one of the user's profiles may ask a question on the terminal, for a second factor or in a program of its own.
+pub fn sign_in_may_prompt() -> bool {
+    let files = ProfileFiles::read();
+    files.mention("mfa_serial") || files.mention("credential_process")
+}
+
+/// Returns a sentence for each file of profiles, and each line of one, that cannot be read.
+pub fn profile_warnings() -> Vec<String> {
+    let files = ProfileFiles::read();
+    files.warnings().into_iter().chain(files.error()).collect()
+}
+
+/// Returns a sentence for each setting of a sign-in whose value is in quotes. That harms only if its profile is used.
+pub fn quoted_profile_settings() -> Vec<String> {
+    ProfileFiles::read().quoted_settings()
+}
+
+/// Says where a region comes from that is not the name of one.
+pub(crate) fn with_origin_of_region(error: cdkd_core::Error, region: &str) -> cdkd_core::Error {
+    let of_variable = ["AWS_REGION", "AWS_DEFAULT_REGION"]
+        .into_iter()
+        .find(|name| variable(name).as_deref() == Some(region));
+    let origin = of_variable.map(|name| format!("the variable `{name}`"));
+    let Some(origin) = origin.or_else(|| ProfileFiles::read().place_of_region(region)) else { return error };
+
+    if is_quoted(region) {
+        let message = format!("{origin} has the region in quotes, which count as part of its name: {region}");
+        return error.with_message(message).hint("remove the quotes");
+    }
+    let message = format!("{origin} sets the region to `{region}`, which is not the name of a region");
+    error.with_message(message).hint("write a name such as `eu-west-1` there")
+}
+
+/// With `is_chosen`, only the profile gives credentials.
+async fn load(name: &str, is_chosen: bool) -> SdkConfig {
+    let name = &name_for_sdk(name);
+    let read = ProfileFiles::read();
+    let files = read.for_sdk();
+    let profiles =
+        aws_config::profile::load(&Fs::real(), &Env::real(), &files, None).await.unwrap_or_default();
+    let bundle =
+        variable("AWS_CA_BUNDLE").or_else(|| Some(profiles.get_profile(name)?.get("ca_bundle")?.to_owned()));
+    let tls = bundle.map_or_else(|| Ok(TlsContext::default()), |file| trusting(&file));
+    let http = http_client(tls.clone().unwrap_or_default());
+    let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
+        .http_client(http.clone())
+        .timeout_config(crate::session::time_limits::ordinary())
+        .identity_cache(IdentityCache::lazy().load_timeout(SIGN_IN).build())
+        .profile_files(files.clone())
+        .profile_name(name);
+    if let Some(retries) = fallback_retries(profiles.get_profile(name)) {
+        loader = loader.retry_config(retries);
+    }
+
+    let provider = ProviderConfig::without_region()
+        .with_http_client(http)
+        .with_behavior_version(Some(BehaviorVersion::v2026_01_12()));
+    let mut regions = RegionProviderChain::first_try(region(&profiles, name));
+    if !is_chosen {
+        regions = regions.or_else(ImdsRegionProvider::builder().configure(&provider).build());
+    }
+    let config = loader.region(regions).load().await;
+
+    let with = |provider| config.to_builder().credentials_provider(provider).build();
+    let uses_profile = is_chosen || variable("AWS_ACCESS_KEY_ID").is_none();
+    if let Some(why) = tls.err().or_else(|| read.error().filter(|_| uses_profile)) {
+        let refuse = move || std::future::ready(Err(CredentialsError::invalid_configuration(why.clone())));
+        return with(SharedCredentialsProvider::new(provide_credentials_fn(refuse)));
+    }
+    let of_profile = |name: &str| {
+        let provider = provider.clone().with_region(config.region().cloned());
+        let builder = ProfileFileCredentialsProvider::builder().configure(&provider);
+        SharedCredentialsProvider::new(builder.profile_files(files.clone()).profile_name(name).build())
+    };
+    let roles = mfa::roles(&profiles, name);
+    match roles.first().filter(|_| uses_profile) {
+        Some(first) => {
+            let setting = |name: &str| first.get(name).unwrap_or_default();
+            let source = match first.get("source_profile") {
+                Some(source) if source != first.name() => of_profile(source),
+                Some(_) => {
+                    let token = first.get("aws_session_token").map(str::to_owned);
+                    let id = setting("aws_access_key_id");
+                    let secret = setting("aws_secret_access_key");
+                    SharedCredentialsProvider::new(aws_credential_types::Credentials::new(
+                        id, secret, token, None, "profile",
+                    ))
+                }
+                None => SharedCredentialsProvider::new(EnvironmentVariableCredentialsProvider::new()),
+            };
+            with(SharedCredentialsProvider::new(RolesWithMfa { source: with(source), roles }))
+        }
+        None if is_chosen => with(of_profile(name)),
+        None => config,
+    }
+}
+
+/// Returns the region of the environment, or else that of the profile, the default profile, or a source of the profile.
+fn region(profiles: &ProfileSet, name: &str) -> Option<Region> {
+    let own = profiles.get_profile(name);
+    let sources = successors(own, |profile| profiles.get_profile(profile.get("source_profile")?));
+    let mut candidates =
+        own.into_iter().chain(profiles.get_profile("default")).chain(sources.take(LONGEST_CHAIN));
+
+    let of_environment = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
+    of_environment
+        .or_else(|| candidates.find_map(|profile| profile.get("region")).map(str::to_owned))
+        .map(Region::new)
+}
+
+/// Returns how to retry if the SDK would panic at a setting, as it does at an empty one and at the mode `legacy` of the AWS CLI.
+fn fallback_retries(profile: Option<&Profile>) -> Option<RetryConfig> {
+    let setting =
+        |variable: &str, key: &str| env::var(variable).ok().or_else(|| Some(profile?.get(key)?.to_owned()));
+    let attempts = setting("AWS_MAX_ATTEMPTS", "max_attempts").map(|text| text.parse::<NonZero<u32>>());
+    let mode = setting("AWS_RETRY_MODE", "retry_mode").map(|text| text.parse::<RetryMode>());
+
+    match (attempts, mode) {
+        (Some(Err(_)), _) | (None, Some(Err(_))) => Some(RetryConfig::standard()),
+        (Some(Ok(attempts)), Some(Err(_))) => Some(RetryConfig::standard().with_max_attempts(attempts.get())),
+        _ => None,
+    }
+}

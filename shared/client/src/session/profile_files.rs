@@ -1,0 +1,282 @@
+//! Reads `~/.aws/config` and `~/.aws/credentials` in each form that the CDK CLI or the AWS CLI takes.
+//!
+//! The SDK takes fewer forms, and drops both files for one line that it does not take. So it gets them rewritten in the plainest form.
+
+use std::fmt::Write as _;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::{env, fs};
+
+use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
+use cdkd_core::json::to_utf8;
+
+use crate::session::profile::variable;
+
+pub(crate) struct ProfileFiles {
+    config: ProfileFile,
+    credentials: ProfileFile,
+}
+
+impl ProfileFiles {
+    pub fn read() -> Self {
+        Self {
+            config: ProfileFile::read(EnvConfigFileKind::Config, "AWS_CONFIG_FILE", "~/.aws/config"),
+            credentials: ProfileFile::read(
+                EnvConfigFileKind::Credentials,
+                "AWS_SHARED_CREDENTIALS_FILE",
+                "~/.aws/credentials",
+            ),
+        }
+    }
+
+    pub fn for_sdk(&self) -> EnvConfigFiles {
+        EnvConfigFiles::builder()
+            .with_contents(EnvConfigFileKind::Config, &self.config.plain)
+            .with_contents(EnvConfigFileKind::Credentials, &self.credentials.plain)
+            .build()
+    }
+
+    pub fn mention(&self, setting: &str) -> bool {
+        self.config.plain.contains(setting) || self.credentials.plain.contains(setting)
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        [self.config.warnings.as_slice(), &self.credentials.warnings].concat()
+    }
+
+    /// Returns the file and the line that set a region.
+    pub fn place_of_region(&self, region: &str) -> Option<String> {
+        let mut regions = self.config.regions.iter().chain(&self.credentials.regions);
+        regions.find(|setting| setting.region == region).map(|setting| setting.place.clone())
+    }
+
+    /// Returns a sentence for each setting of a sign-in whose value is in quotes.
+    pub fn quoted_settings(&self) -> Vec<String> {
+        [self.config.quoted_settings.as_slice(), &self.credentials.quoted_settings].concat()
+    }
+
+    /// Says why no credentials may be taken from the files.
+    pub fn error(&self) -> Option<String> {
+        self.config.error.clone().or_else(|| self.credentials.error.clone())
+    }
+}
+
+/// No message has the text of a line, because that may be a key.
+#[derive(Default)]
+struct ProfileFile {
+    plain: String,
+    warnings: Vec<String>,
+    error: Option<String>,
+    regions: Vec<RegionSetting>,
+    quoted_settings: Vec<String>,
+}
+
+struct RegionSetting {
+    region: String,
+    /// The file and the line.
+    place: String,
+}
+
+/// Whether a value is in quotes. Unlike a shell, the tools of AWS keep them.
+pub(crate) fn is_quoted(value: &str) -> bool {
+    value.starts_with(['"', '\''])
+}
+
+impl ProfileFile {
+    fn read(kind: EnvConfigFileKind, named_by: &str, usual: &str) -> Self {
+        let path = PathBuf::from(variable(named_by).unwrap_or_else(|| usual.to_owned()));
+        // Both tools prefer `HOME` on Windows too.
+        let home = variable("HOME").map(PathBuf::from).or_else(env::home_dir);
+        let at_home = path.strip_prefix("~").ok().zip(home).map(|(rest, home)| home.join(rest));
+        let path = at_home.unwrap_or(path);
+
+        let name = path.display().to_string();
+        match fs::read(&path) {
+            Ok(bytes) => Self::parse(kind, &name, &String::from_utf8_lossy(&to_utf8(bytes))),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                Self::default()
+            }
+            Err(error) => {
+                Self { warnings: vec![format!("{name} cannot be read: {error}")], ..Self::default() }
+            }
+        }
+    }
+
+    fn parse(kind: EnvConfigFileKind, name: &str, text: &str) -> Self {
+        let mut file = Self::default();
+        let mut is_in_section = false;
+        // A key without a value, such as `s3 =`, begins a group of the lines that are indented further.
+        let mut group: Option<Group> = None;
+
+        for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
+            // Files that were joined have a byte order mark in the middle.
+            let line = line.trim_start_matches('\u{feff}');
+            let indent = line.chars().take_while(|letter| letter.is_whitespace()).count();
+            let content = without_comment(line).trim();
+            let place = || format!("{name}, line {}", index + 1);
+            if content.is_empty() {
+                continue;
+            }
+
+            if let Some(header) = content.strip_prefix('[') {
+                group = None;
+                let section = header.rsplit_once(']').map(|(section, _)| plain_section(kind, section));
+                is_in_section = section.is_some();
+                match section {
+                    Some(section) => file.add_line(&format!("[{section}]")),
+                    // CDK would give the keys below it to the profile above, which may be that of another account.
+                    None => drop(file.error.get_or_insert_with(|| format!("{}: a `]` is missing", place()))),
+                }
+                continue;
+            }
+
+            let Some((key, value)) = setting(content).filter(|_| is_in_section) else {
+                if file.error.is_none() {
+                    file.warnings
+                        .push(format!("{} is ignored, because it is not a setting of a profile", place()));
+                }
+                continue;
+            };
+            file.note_setting(&key, value, place());
+            group.take_if(|group| indent <= group.indent);
+            match &mut group {
+                Some(group) => {
+                    if let Some(key) = group.unwritten_key.take() {
+                        file.add_line(&format!("{key} ="));
+                    }
+                    file.add_line(&format!("  {key} = {value}"));
+                }
+                None if value.is_empty() => group = Some(Group { indent, unwritten_key: Some(key) }),
+                None if ["services", "source_profile", "sso_session"].contains(&key.as_str()) => {
+                    file.add_line(&format!("{key} = {}", name_for_sdk(value)));
+                }
+                None => file.add_line(&format!("{key} = {value}")),
+            }
+        }
+        file
+    }
+
+    /// Remembers where a setting is, in case that the sign-in fails because of it.
+    fn note_setting(&mut self, key: &str, value: &str, place: String) {
+        let is_for_sign_in = ["aws_", "sso_", "role_arn", "source_profile", "mfa_serial"]
+            .iter()
+            .any(|start| key.starts_with(start));
+
+        if key == "region" {
+            self.regions.push(RegionSetting { region: value.to_owned(), place });
+        } else if is_for_sign_in && is_quoted(value) {
+            self.quoted_settings
+                .push(format!("{place} has its value in quotes, which count as part of the value"));
+        }
+    }
+
+    fn add_line(&mut self, line: &str) {
+        self.plain.extend([line, "\n"]);
+    }
+}
+
+struct Group {
+    indent: usize,
+    /// The key is written with the first member, because an empty setting counts as none.
+    unwritten_key: Option<String>,
+}
+
+/// A comment begins with `#` or `;`, at the start of a line or after a space.
+fn without_comment(line: &str) -> &str {
+    let mut befores = line.match_indices(['#', ';']).map(|(position, _)| &line[..position]);
+    befores.find(|before| before.is_empty() || before.ends_with(char::is_whitespace)).unwrap_or(line)
+}
+
+/// Reads `key = value` or `key: value`.
+fn setting(line: &str) -> Option<(String, &str)> {
+    let (key, value) = line.split_once(['=', ':'])?;
+    let key = key.trim().to_ascii_lowercase();
+    (!key.is_empty()).then_some((key, value.trim()))
+}
+
+fn plain_section(kind: EnvConfigFileKind, section: &str) -> String {
+    let section = section.trim();
+    let kind_and_name = section.split_once(char::is_whitespace);
+    let Some((prefix, name)) = kind_and_name.filter(|_| matches!(kind, EnvConfigFileKind::Config)) else {
+        return name_for_sdk(section);
+    };
+
+    let name = name.trim().trim_matches(['"', '\'']);
+    format!("{} {}", name_for_sdk(prefix), name_for_sdk(name))
+}
+
+/// Returns the name by which the SDK knows a profile. It would ignore one with a space or an umlaut, for example.
+pub(crate) fn name_for_sdk(name: &str) -> String {
+    let mut encoded = String::new();
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || b"_-/.%@:+".contains(&byte) {
+            encoded.push(byte.into());
+        } else {
+            let _ = write!(encoded, "%{byte:02X}");
+        }
+    }
+    encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(text: &str) -> ProfileFile {
+        ProfileFile::parse(EnvConfigFileKind::Config, "config", text)
+    }
+
+    #[test]
+    fn each_form_of_a_profile_becomes_the_plain_one() {
+        let forms = [
+            "[profile a]\n  region = r\n  output = json",
+            "[profile a]\nregion = r\n\toutput = json\n",
+            "  [profile   a]  ; mine\r\n  # a comment\r\n  region=r # home\r\n\r\n  output=json\r\n",
+            "\u{feff}[profile \"a\"]# mine\rRegion: r\routput : json",
+            "[profile 'a']\n  cli_pager =\n  region = r\n  output = json",
+            "[profile a]\nregion\u{a0}=\u{a0}r\nrole_arn =\noutput = json",
+        ];
+        for form in forms {
+            let file = config(form);
+            assert_eq!(file.plain, "[profile a]\nregion = r\noutput = json\n", "{form:?}");
+            assert!(file.warnings.is_empty() && file.error.is_none(), "{form:?}");
+        }
+    }
+
+    #[test]
+    fn groups_values_and_names_keep_their_meaning() {
+        assert_eq!(config("[default]\nsso_session = my c").plain, "[default]\nsso_session = my%20c\n");
+
+        let file = config(
+            "[profile my a]\n s3 =\n   region = x\n region = r\n source_profile = my b\n url = https://a/#/b;c=d",
+        );
+        assert_eq!(
+            file.plain,
+            "[profile my%20a]\ns3 =\n  region = x\nregion = r\nsource_profile = my%20b\nurl = https://a/#/b;c=d\n"
+        );
+    }
+
+    #[test]
+    fn a_line_that_cannot_be_read_is_named_without_its_text() {
+        let file = config("a = hunter2\n[default]\nhunter2\nregion = r\n[profile b\nregion = other");
+
+        assert_eq!(file.plain, "[default]\nregion = r\n");
+        let ignored =
+            |line| format!("config, line {line} is ignored, because it is not a setting of a profile");
+        assert_eq!(file.warnings, [ignored(1), ignored(3)]);
+        assert_eq!(file.error.unwrap(), "config, line 5: a `]` is missing");
+    }
+
+    #[test]
+    fn a_value_in_quotes_is_found_by_its_line() {
+        let text =
+            "[default]\nregion = \"r\"\naws_secret_access_key = 'hunter2'\ncredential_process = \"a b\" c";
+        let files = ProfileFiles { config: config(text), credentials: ProfileFile::default() };
+
+        assert_eq!(files.place_of_region("\"r\"").unwrap(), "config, line 2");
+        assert_eq!(
+            files.quoted_settings(),
+            ["config, line 3 has its value in quotes, which count as part of the value"]
+        );
+    }
+}
