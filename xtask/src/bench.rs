@@ -3,32 +3,18 @@
 mod aged;
 mod app;
 mod build;
-mod cancel;
-mod change;
-mod cost;
-mod critical_path;
 mod deploy;
 mod drift;
-mod everyday;
 mod garbage;
-mod graph;
 mod images;
 mod large_run;
-mod layered;
-mod plan_reads;
 mod publish;
 mod references;
-mod requests;
 mod rewrite;
-mod routes;
 mod scrub;
 mod stacks;
 mod start;
 mod template;
-mod undo;
-mod upload;
-mod watch;
-mod week;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -38,7 +24,7 @@ use cdkd_test_support::{ACCOUNT, LocalAws, Options, REGION, workspace};
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
-use self::critical_path::Durations;
+use self::deploy::critical_path::Durations;
 use crate::version::Version;
 
 #[derive(Args)]
@@ -176,8 +162,8 @@ enum Deploys {
 fn deploys_against(parts: &[Deploys], revision: &str) -> Result<Vec<Row>, String> {
     let parts = if parts.is_empty() { &[Deploys::Change, Deploys::Requests] } else { parts };
     let measure = |part: &Deploys| match part {
-        Deploys::Change => change::compare_with(revision),
-        Deploys::Requests => requests::measure(Some(revision)),
+        Deploys::Change => deploy::change::compare_with(revision),
+        Deploys::Requests => deploy::requests::measure(Some(revision)),
         _ => Err("only the parts `change` and `requests` compare with a revision".to_owned()),
     };
     Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
@@ -190,25 +176,25 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
     }
     let parts = if parts.is_empty() { Deploys::value_variants() } else { parts };
     let measure = |part: &Deploys| match part {
-        Deploys::Change => change::measure(),
-        Deploys::Everyday => everyday::measure(),
-        Deploys::Week => week::measure(),
-        Deploys::Routes => routes::measure(),
-        Deploys::Watch => watch::with_tsx(),
-        Deploys::TsNode => watch::with_ts_node(),
-        Deploys::Python => watch::with_python(),
-        Deploys::Undo => undo::measure(),
-        Deploys::Cancel => cancel::measure(),
-        Deploys::Requests => requests::measure(None),
-        Deploys::Plan => plan_reads::measure(),
-        Deploys::Graph => graph::branching(),
-        Deploys::Unchanged => graph::unchanged(),
-        Deploys::Large => graph::large(),
-        Deploys::Upload => upload::measure(),
+        Deploys::Change => deploy::change::measure(),
+        Deploys::Everyday => deploy::everyday::measure(),
+        Deploys::Week => deploy::week::measure(),
+        Deploys::Routes => deploy::routes::measure(),
+        Deploys::Watch => deploy::watch::with_tsx(),
+        Deploys::TsNode => deploy::watch::with_ts_node(),
+        Deploys::Python => deploy::watch::with_python(),
+        Deploys::Undo => deploy::rollback::measure(),
+        Deploys::Cancel => deploy::cancel::measure(),
+        Deploys::Requests => deploy::requests::measure(None),
+        Deploys::Plan => deploy::plan_reads::measure(),
+        Deploys::Graph => deploy::graph::branching(),
+        Deploys::Unchanged => deploy::graph::unchanged(),
+        Deploys::Large => deploy::graph::large(),
+        Deploys::Upload => deploy::upload::measure(),
         Deploys::Overhead => deploy::overhead(),
         Deploys::First => deploy::first_deploys(),
-        Deploys::Layered => layered::measure(),
-        Deploys::Cost => cost::measure(),
+        Deploys::Layered => deploy::layered::measure(),
+        Deploys::Cost => deploy::cost::measure(),
     };
     Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
 }

@@ -14,21 +14,15 @@ mod cdk_diff;
 mod corpus;
 mod demo;
 #[cfg(test)]
-mod deploy_picture;
-#[cfg(test)]
 mod design_page;
 mod explore;
 mod fuzz;
+mod generators;
 #[cfg(test)]
 mod layers;
 mod local;
 mod permissions;
-mod picture;
 mod recordings;
-#[cfg(test)]
-mod reference;
-mod schemas;
-mod state_machines;
 mod synth;
 #[cfg(test)]
 mod tidy;
@@ -105,9 +99,9 @@ fn main() -> ExitCode {
         Command::Local(arguments) => local::run(&arguments),
         Command::Package { options } => cdkd_build::package_command::run(&options),
         Command::Synth => synth::run(),
-        Command::Picture => picture::run(),
-        Command::StateMachines => state_machines::run(),
-        Command::Schemas => schemas::run(),
+        Command::Picture => generators::picture::run(),
+        Command::StateMachines => generators::state_machines::run(),
+        Command::Schemas => generators::schemas::run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Explore(arguments) => explore::run(&arguments),

@@ -1,4 +1,4 @@
-// Small apps in which one edit shows one rule. `tests/e2e/tests/cdk_edits.rs` deploys them.
+// Small apps in which one edit shows one rule. `tests/e2e/tests/deploys/cdk_edits.rs` deploys them.
 //
 //   node cases.js FOLDER      writes the cloud assemblies FOLDER/CASE/1, FOLDER/CASE/2, …
 

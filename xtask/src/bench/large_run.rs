@@ -6,7 +6,7 @@ use cdkd_test_support::{LocalAws, Options};
 use serde_json::{Value, json};
 
 use super::app::{App, imports};
-use super::cost::{Bill, bill};
+use super::deploy::cost::{Bill, bill};
 use super::stacks::{EVENTS, PAYLOAD, sizes};
 use super::{Row, local_aws};
 

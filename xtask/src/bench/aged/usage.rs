@@ -5,7 +5,7 @@ use std::fs;
 
 use cdkd_test_support::{FUNCTIONS, LocalAws};
 
-use crate::bench::requests::depends_on_clock;
+use crate::bench::deploy::requests::depends_on_clock;
 use crate::bench::start;
 
 pub struct Usage {

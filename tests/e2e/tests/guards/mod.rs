@@ -1,0 +1,14 @@
+//! What plans show, and what approvals, rules and roles allow.
+//!
+//! Secrets in plans are in `secrecy`. Start with `approval`.
+
+pub(super) mod approval;
+mod bounds;
+mod consent;
+mod hotfixes;
+mod plans;
+mod review;
+mod rules;
+mod shown_plans;
+mod stack_roles;
+mod trust;

@@ -1,0 +1,140 @@
+//! Resources that a deploy imports, and that differ from the app or have companions.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{Handler, PARAMETER, QUEUE, Stack, success, world, world_of_cloud_control};
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+use crate::command_line::command::{command_in, folder, run, text};
+use crate::resources::lifecycle::resources::{resource, table};
+use crate::resources::neighbours::last_after;
+
+#[test]
+fn an_imported_table_gets_the_stream_that_it_lacks() {
+    let world = world();
+    let api = world.aws.api();
+    let mut orders = table("id");
+    orders["Properties"]["TableName"] = json!("without-a-stream");
+    api.json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
+    orders["Properties"]["StreamSpecification"] = json!({ "StreamViewType": "KEYS_ONLY" });
+    let import = json!({ "adopt": { "Streamless": { "Orders": "without-a-stream" } } });
+    world
+        .deploy_with(Stack::with("Streamless", &json!({ "Orders": table("another-key") })), import.clone())
+        .refused("CannotAdopt");
+    let app = || Stack::with("Streamless", &json!({ "Orders": orders }));
+    let imported = world.deploy_with(app(), import);
+    assert!(imported.says("StreamSpecification"), "{}", imported.outcome);
+    world.deploy(app());
+    assert_eq!(api.table("without-a-stream").unwrap().unwrap()["StreamSpecification"]["StreamEnabled"], true);
+}
+
+#[test]
+fn p35_an_imported_log_group_outlives_its_log_retention() {
+    let world = world();
+    world.aws.api().json(Json::Logs, "CreateLogGroup", &json!({ "logGroupName": "/migrated" })).unwrap();
+    let handler =
+        Handler::new(&world, "log-retention", |event| Some(success(event, "/migrated", &json!({}))));
+    let properties =
+        json!({ "ServiceToken": handler.token, "LogGroupName": "/migrated", "RemovalPolicy": "destroy" });
+    world.deploy(Stack::with(
+        "Migrated",
+        &json!({ "Retention": { "Type": "Custom::LogRetention", "Properties": properties } }),
+    ));
+    let group = json!({ "Type": "AWS::Logs::LogGroup", "Properties": { "LogGroupName": "/migrated" } });
+    let input =
+        json!({ "adopt": { "Migrated": { "Group": "/migrated" } }, "options": { "onDataLoss": "refuse" } });
+    assert_eq!(
+        world.deploy_with(Stack::with("Migrated", &json!({ "Group": group })), input).word(),
+        "deployed"
+    );
+    assert_eq!(handler.take(), ["Create"]);
+}
+
+#[test]
+fn a_failed_deploy_gives_an_imported_queue_its_own_timeout_back() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let request = json!({ "QueueName": "patient", "Attributes": { "VisibilityTimeout": "77" } });
+    let url = api.json(Json::Sqs, "CreateQueue", &request).unwrap()["QueueUrl"].take();
+    let app = |text: &str| {
+        let queue = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": 5 } });
+        Stack::with("Patient", &json!({ "Q": queue, "P": last_after("Q", text) }))
+    };
+    let timeout = || api.queue(url.as_str().unwrap()).unwrap().unwrap()["VisibilityTimeout"].clone();
+    assert_eq!(
+        world.deploy_with(app("imported"), json!({ "adopt": { "Patient": { "Q": url } } })).word(),
+        "deployed"
+    );
+    world.fail(PARAMETER, "UPDATE", "impatient");
+    assert!(world.try_deploy(app("impatient")).says("rolledBack"));
+    assert_eq!(timeout(), "77");
+    world.deploy(app("imported"));
+    assert_eq!(timeout(), "5");
+}
+
+#[test]
+fn a_table_on_demand_that_is_imported_as_a_provisioned_one_gets_its_capacity() {
+    let world = world();
+    let api = world.aws.api();
+    let mut orders = table("id");
+    orders["Properties"]["TableName"] = json!("on-demand");
+    api.json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
+
+    orders["Properties"].as_object_mut().unwrap().remove("BillingMode").unwrap();
+    orders["Properties"]["ProvisionedThroughput"] =
+        json!({ "ReadCapacityUnits": 7, "WriteCapacityUnits": 3 });
+    let app = || Stack::with("Provisioned", &json!({ "Orders": orders }));
+    world.deploy_with(app(), json!({ "adopt": { "Provisioned": { "Orders": "on-demand" } } })).output();
+    world.deploy(app());
+
+    let found = api.table("on-demand").unwrap().unwrap();
+    assert_ne!(found["BillingModeSummary"]["BillingMode"], "PAY_PER_REQUEST");
+    assert_eq!(found["ProvisionedThroughput"]["ReadCapacityUnits"], 7);
+    assert_eq!(world.deploy(app()).word(), "unchanged");
+}
+
+#[test]
+fn retained_resources_with_fixed_names_are_imported_if_they_exist() {
+    let world = world();
+    let api = world.aws.api();
+    let retained = |mut resource: Value| {
+        resource["DeletionPolicy"] = json!("Retain");
+        resource
+    };
+    let group = |name: &str| resource("AWS::Logs::LogGroup", &json!({ "LogGroupName": name }));
+    let mut orders = table("id");
+    orders["Properties"]["TableName"] = json!("found-orders");
+    api.json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
+    let item = json!({ "TableName": "found-orders", "Item": { "id": { "S": "1" } } });
+    api.json(Json::DynamoDb, "PutItem", &item).unwrap();
+    for name in ["/found/kept", "/found/unkept"] {
+        api.json(Json::Logs, "CreateLogGroup", &json!({ "logGroupName": name })).unwrap();
+    }
+    let resources = json!({
+        "Orders": retained(orders), "Logs": retained(group("/found/kept")), "Fresh": retained(group("/found/fresh")),
+    });
+    let app = folder(&world, "found", &Stack::with("Found", &resources).into());
+    let app = text(&app);
+
+    run(api, &["plan", app]).refuses("`--import-existing-resources`");
+    let plan = run(api, &["plan", app, "--import-existing-resources"]).shows("1 to create, 2 to adopt");
+    run(api, &command_in(&plan, "cdkdctl deploy --plan")).shows("1 created, 2 adopted");
+    let items = api.json(Json::DynamoDb, "Scan", &json!({ "TableName": "found-orders" })).unwrap();
+    assert_eq!(items["Count"], 1);
+    run(api, &["deploy", app, "--import-existing-resources"]).shows("unchanged");
+
+    let import = |logs: Value| {
+        world.deploy_with(
+            Stack::with("FoundToo", &json!({ "Logs": logs })),
+            json!({ "importExistingResources": true }),
+        )
+    };
+    let of_other_stack = import(retained(group("/found/kept")));
+    of_other_stack.refused("CannotAdopt");
+    assert!(of_other_stack.says("belongs to Found"), "{}", of_other_stack.outcome);
+    let not_retained = import(group("/found/unkept"));
+    not_retained.refused("ProvisioningFailed");
+    assert!(not_retained.says("--import-existing-resources"), "{}", not_retained.outcome);
+    assert_eq!(import(retained(group("/found/unkept"))).word(), "deployed");
+}

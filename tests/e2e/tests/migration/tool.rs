@@ -1,0 +1,61 @@
+//! Stacks that a newer version of the cdkd command line tool has deployed are taken over.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{World, consumer, producer, says, world};
+use serde_json::{Value, json};
+
+use crate::migration::adopt::adopt;
+
+/// Gives a deployed stack the record that the tool would have written in version 16.
+pub(crate) fn as_of_the_tool(world: &World, stack: &str, change: impl FnOnce(&mut Value)) {
+    let mut record = world.record(stack);
+    record.as_object_mut().unwrap().remove("deploy");
+    record["version"] = json!(16);
+    record["stackInstanceId"] = json!("0123456789abcdef");
+    record["stackIdFromInstance"] = json!(true);
+    change(&mut record);
+    let key = format!("cdkd/{stack}/us-east-1/state.json");
+    world.aws.api().put_object(world.aws.state_bucket(), &key, record.to_string().as_bytes()).unwrap();
+}
+
+#[test]
+fn a_stack_of_version_16_is_taken_over_unless_a_field_or_a_lock_prevents_it() {
+    let world = world();
+    let name = "ToolP";
+    world.deploy([producer(name, &["tool-x"]), consumer("ToolC", &["tool-x"])]);
+    let queue = world.physical_id(name, "Q");
+    as_of_the_tool(&world, name, |record| record["resources"]["Q"]["unsettledProperties"] = json!(["Tags"]));
+    says(
+        &world.try_deploy(producer(name, &["tool-x"])).refused("UnsupportedStateVersion"),
+        &["cdkdctl adopt"],
+    );
+    says(&adopt(&world, &[name]).refused("CannotAdopt"), &["`Q`", "unsettledProperties"]);
+
+    as_of_the_tool(&world, name, |record| record["resources"]["Q"]["unsettledProperties"] = json!([]));
+    let planned =
+        world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": [name], "options": { "dryRun": true } }));
+    assert!(
+        planned.output()["notices"].to_string().contains("only its state record changes"),
+        "{}",
+        planned.outcome
+    );
+    adopt(&world, &[name, "ToolNothing"]).refused("CannotAdopt");
+    let api = world.aws.api();
+    let bucket = world.aws.state_bucket();
+    let place = "cdkd/ToolP/us-east-1/lock.json";
+    let lock = json!({ "owner": "a laptop", "timestamp": 1, "expiresAt": 4_102_444_800_000_u64, "operation": "deploy" });
+    api.put_object(bucket, place, lock.to_string().as_bytes()).unwrap();
+    adopt(&world, &[name]).refused("StackLocked");
+    api.delete_object(bucket, place).unwrap();
+    assert_eq!(world.record(name)["version"], 16);
+
+    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    assert_eq!((world.record(name)["version"].clone(), world.aws.lock(name).unwrap()), (json!(9), None));
+    let changed = cdkd_e2e::producer_of(name, &["tool-x"], &json!({ "VisibilityTimeout": 77 }), &json!({}));
+    world.deploy(changed);
+    assert_eq!(api.queue(&queue).unwrap().unwrap()["VisibilityTimeout"], "77");
+    world.try_destroy(&[name]).refused("StackHasActiveImportsError");
+    world.destroy_all(&[name, "ToolC"]);
+    assert!(!world.queue_lives(&queue));
+}
