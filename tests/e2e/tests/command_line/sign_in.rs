@@ -133,7 +133,7 @@ fn the_session_of_aws_login_is_used() {
 #[test]
 fn the_authorities_of_a_ca_bundle_are_trusted() {
     let world = world();
-    let folder = workspace::root().join("tests/e2e/tests/sign_in");
+    let folder = workspace::root().join("tests/e2e/tests/command_line/sign_in");
     let mut server = Command::new(workspace::python().unwrap());
     server
         .arg(folder.join("tls_server.py"))
