@@ -180,7 +180,7 @@ macro_rules! suite {
         mod $module {
             $(#[test]
             fn $case() {
-                crate::Case::<crate::subjects::$subject>::new(&cdkd_e2e::world(), $stack).$case();
+                super::Case::<super::subjects::$subject>::new(&cdkd_e2e::world(), $stack).$case();
             })*
         }
     };
