@@ -144,11 +144,12 @@ async fn until_done(
         let is_refused = refusals.len() == count;
         if is_refused && was_refused {
             let message = format!(
-                "CloudFormation cannot delete the adopted stacks, because other stacks import from them: {}",
+                "cdkd has adopted the resources, but cannot delete their old CloudFormation stacks, because other stacks \
+                 import from them: {}",
                 refusals.join("; ")
             );
             return Err(Error::new(Code::CannotAdopt, message)
-                .hint("cdkd already manages their resources; adopt the importing stacks too"));
+                .hint("run the adoption again, and name the importing stacks too"));
         }
         was_refused = is_refused;
         if invocation.left(MARGIN) < INTERVAL {

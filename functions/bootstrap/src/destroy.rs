@@ -13,6 +13,7 @@ use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker;
 use cdkd_core::assets::table::Storage;
 use cdkd_core::name::Region;
+use cdkd_core::text::several;
 use cdkd_core::{Code, Error, NextCommand, Result};
 use futures::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
@@ -55,7 +56,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         if made.repository {
             would.push(format!("the repository {} with its images", storage.repository));
         }
-        would.push(format!("the marker of {region}"));
+        would.push(format!("the setting that switches asset storage on for {region}"));
     }
     let kept = storage.map(|storage| kept(made, storage)).unwrap_or_default();
     if payload.include_state_bucket {
@@ -142,9 +143,16 @@ async fn refuse_if_used(
     if !locks.is_empty() {
         let shown = locks.iter().take(SHOWN).cloned().collect::<Vec<_>>();
         return refuse(
-            format!("a run is in progress, or crashed and left its lock: {}", shown.join(", ")),
+            format!(
+                "the storage cannot be deleted while stacks are locked by a deploy or destroy: {}",
+                shown.join(", ")
+            ),
             shown,
-            "wait for the run to finish; if it crashed, start it again, which releases the lock",
+            &format!(
+                "wait until the stacks are unlocked, and run this command again; {} shows who has locked \
+                them",
+                NextCommand::status()
+            ),
         );
     }
     let records = of("/state.json");
@@ -152,8 +160,8 @@ async fn refuse_if_used(
         let shown = records.iter().take(SHOWN).cloned().collect::<Vec<_>>();
         return refuse(
             format!(
-                "the state bucket still holds the state of {} stacks: {}",
-                records.len(),
+                "the state bucket cannot be deleted, because it still holds the state of {}: {}",
+                several(records.len(), "stack"),
                 shown.join(", ")
             ),
             shown,
@@ -163,11 +171,18 @@ async fn refuse_if_used(
     if all {
         let others = regions_with_markers(invocation).await?.into_iter().filter(|other| other != region);
         let others: Vec<String> = others.map(|other| other.to_string()).collect();
-        if !others.is_empty() {
+        if let Some(first) = others.first() {
+            let hint = format!(
+                "destroy the storage of each region first, beginning with {}",
+                NextCommand::destroy_bootstrap(first)
+            );
             return refuse(
-                format!("other regions still have asset storage: {}", others.join(", ")),
+                format!(
+                    "the state bucket cannot be deleted while other regions still have asset storage: {}",
+                    others.join(", ")
+                ),
                 others,
-                "destroy the storage of each region first",
+                &hint,
             );
         }
     }
@@ -190,24 +205,25 @@ async fn refuse_if_used(
             return Ok(());
         }
         let message = format!(
-            "CloudFormation stacks still refer to the asset storage of {region}: {}",
+            "nothing was deleted, because CloudFormation stacks still refer to the asset storage of {region}: {}",
             shown.join(", ")
         );
         return refuse(
             message,
             shown,
-            "deploy them with `cdk deploy`, which moves them to the storage of `cdk bootstrap`",
+            "deploy these stacks with `cdk deploy`, which moves their assets to the storage of `cdk bootstrap`; then \
+             run this command again",
         );
     }
     let shown = users.iter().take(SHOWN).cloned().collect::<Vec<_>>();
     refuse(
         format!(
-            "{} state records refer to the asset storage of {region}, or cannot be read: {}",
-            users.len(),
+            "nothing was deleted, because {} may still use the asset storage of {region}: {}",
+            several(users.len(), "stack"),
             shown.join(", ")
         ),
         shown,
-        "destroy these stacks, or deploy them with `\"options\": {\"useCdkBootstrapAssets\": true}`, which moves them to the \
-         storage of `cdk bootstrap`",
+        "deploy these stacks with `--use-cdk-bootstrap-assets` (`useCdkBootstrapAssets` in the input of the execution), which moves \
+         their assets to the storage of `cdk bootstrap`; or destroy the stacks",
     )
 }

@@ -68,7 +68,10 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     if region.partition() != invocation.settings.region.partition() {
         return Err(Error::new(
             Code::InvalidInput,
-            format!("{region} is in a different AWS partition than {}", invocation.settings.region),
+            format!(
+                "{region} is in a different AWS partition than {}, where cdkd is installed",
+                invocation.settings.region
+            ),
         )
         .hint("install cdkd in that partition"));
     }
@@ -92,9 +95,9 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     if payload.assets == Some(false) && is_about_assets {
         return Err(Error::new(
             Code::InvalidInput,
-            "`assets` is false, but the payload also has a name or a setting for asset storage",
+            "the payload switches asset storage off with `assets: false`, but also has a name or a setting for that storage",
         )
-        .hint("leave out `assets`, or the names and settings"));
+        .hint("remove `assetBucket`, `containerRepo` and `blobMounting` from the payload; or remove `assets` to create the storage"));
     }
     let state = Bucket::for_state(invocation).await?;
     let has_state = state.exists().await?;
@@ -122,7 +125,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         }
         let mode = if marker.is_some() { "stays on" } else { "is off" };
         response["message"] = json!(format!(
-            "Asset storage {mode} for {region}: only the state bucket was asked for and set up."
+            "Asset storage {mode} for {region}: only the state bucket was set up, as requested."
         ));
         return Ok(response);
     }
@@ -210,8 +213,8 @@ async fn preview_create(
 
 fn asset_mode_is_on(region: &Region, storage: &Storage) -> String {
     format!(
-        "Asset storage is on for {region}: the next deploy of each stack publishes its assets to {} and {}, and updates \
-         every resource that refers to them, once and with the same content. Until then nothing changes.",
+        "Asset storage is on for {region}: the next deploy of each stack publishes its assets to {} and {}, and updates the resources \
+         that use these assets once, to the new location. Nothing else has to be done.",
         storage.bucket, storage.repository
     )
 }

@@ -63,7 +63,8 @@ struct ReportedAsset<'a> {
 /// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = check_fields(&payload, &forms::COLLECT_GARBAGE)?;
-    let hint = "give `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": true` to change nothing";
+    let hint = "invoke the function with a payload such as `{\"region\": \"eu-west-1\", \"olderThan\": \"30d\"}`, with `\"dryRun\": \
+        true` to change nothing";
     let payload: Payload = parse_payload(payload, "collect-garbage").map_err(|error| error.hint(hint))?;
     Ok(with_warnings(clean_region(payload, invocation).await?, &warnings))
 }
@@ -162,8 +163,10 @@ async fn collect(
         }
         let deletion = delete(invocation, region, storage, &batch);
         refused.extend(system::timeout(DELETES_FOR, deletion).await.map_err(|_| {
-            Error::new(Code::ServiceUnavailable, format!("could not delete {} assets in time", batch.len()))
-                .hint("invoke the function again; it marks the remaining assets again, and deletes them a day later")
+            Error::new(Code::ServiceUnavailable, format!("the deletion of {} unused assets in {region} did not finish \
+                in time", batch.len()))
+                .hint("nothing has to be done: the next garbage collection marks the remaining assets again, and they \
+                    are deleted a day later")
         })??);
     }
 }

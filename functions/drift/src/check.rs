@@ -17,7 +17,7 @@ use cdkd_core::run::Run;
 use cdkd_core::stack_plan::live::compare::observed;
 use cdkd_core::stack_plan::live::resource::{Resource, of_state};
 use cdkd_core::state::Record;
-use cdkd_core::{Code, Error, Result, provider, schema};
+use cdkd_core::{Code, Error, NextCommand, Result, provider, schema};
 use serde_json::Value;
 
 use crate::accept::accept;
@@ -28,10 +28,14 @@ use crate::reading::StackReading;
 const MARGIN: Duration = Duration::from_secs(15);
 
 fn too_large(key: &RecordKey) -> Error {
-    let message =
-        format!("the resources of {key} could not all be read within the time limit of the function");
-    Error::new(Code::DriftCheckIncomplete, message)
-        .hint("raise the parameter `FunctionTimeLimit`, or check this stack alone")
+    let message = format!(
+        "the drift check of {key} could not read all resources within the time limit of the Lambda function `cdkd-drift`"
+    );
+    Error::new(Code::DriftCheckIncomplete, message).hint(format!(
+        "check this stack alone with {}; if that fails too, raise the installation's parameter \
+            `FunctionTimeLimit`",
+        NextCommand::drift([key])
+    ))
 }
 
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
@@ -76,8 +80,12 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
             break;
         }
         if accepts && stack.busy {
-            let message = format!("{key} is locked by another run, so its drift could not be accepted");
-            stack.error = Some((&Error::new(Code::StackLocked, message)).into());
+            let message = format!(
+                "the drift of {key} could not be accepted, because the stack is locked by another run"
+            );
+            let error = Error::new(Code::StackLocked, message)
+                .hint("run this command again when the other run has finished");
+            stack.error = Some((&error).into());
         }
         if accepts && !stack.changed.is_empty() {
             match accept(&stack_check).await {

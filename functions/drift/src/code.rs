@@ -80,26 +80,26 @@ impl StackReading<'_> {
             CodeSource::Inline(_) if !live.may_be_inline() => CodeComparison::Differs,
             CodeSource::Inline(text) => match &live.location {
                 Some(location) => live.compare_inline(text, &functions.download(location).await?),
-                None => CodeComparison::Unknown("Lambda does not return it"),
+                None => CodeComparison::Unknown("Lambda does not return the code"),
             },
             CodeSource::Asset { bucket, key } => {
                 match functions.hash_asset(bucket, key, self.downloads_until).await {
                     Ok(AssetHash::Known(hash)) => live.compare_hash(hash),
                     Ok(AssetHash::OutOfTime) => CodeComparison::Unknown(
-                        "there was no time to hash its asset; the next drift check continues with it",
+                        "there was no time to download its asset; the next drift check continues with it",
                     ),
                     // Constructs of other vendors have their assets in buckets of other accounts.
                     Err(error) if error.code() == Code::BucketUnavailable => {
-                        CodeComparison::Unknown("cdkd does not know its hash, and cannot read its asset")
+                        CodeComparison::Unknown("cdkd cannot read its asset in S3 to compare the code with")
                     }
-                    Ok(AssetHash::Missing) => {
-                        CodeComparison::Unknown("cdkd does not know its hash, and its asset is gone")
-                    }
+                    Ok(AssetHash::Missing) => CodeComparison::Unknown(
+                        "its asset is gone from S3, so there is nothing to compare the code with",
+                    ),
                     Err(error) => return Err(error),
                 }
             }
             CodeSource::OtherObject => CodeComparison::Unknown(
-                "the code is in an S3 object that is not a CDK asset, and cdkd does not know its hash",
+                "the code comes from an S3 object that is not a CDK asset, so cdkd cannot tell what was deployed",
             ),
         })
     }

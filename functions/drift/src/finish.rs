@@ -20,7 +20,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     report.stacks.sort_by(|a, b| a.key.cmp(&b.key));
     if let Err(error) = find_consumers(invocation, &mut report.stacks).await {
         report.warnings.push(format!(
-            "could not find out which stacks import from the changed stacks: {}",
+            "this report does not list the stacks that import from the drifted stacks; check the drift again to see them. The cause: {}",
             error.message()
         ));
     }
@@ -47,7 +47,7 @@ async fn checked_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<
     let stacks = documents.own_part::<Batch>(&part).await?.map(|batch| batch.stacks).unwrap_or_default();
     let left = stacks.into_iter().skip(checked.len()).map(|key| {
         let error = Error::new(Code::InternalError, "the Lambda function that checked this stack failed")
-            .hint("see the CloudWatch logs of the function `cdkd-drift`");
+            .hint("check the drift again; if that fails too, see the CloudWatch logs of the function `cdkd-drift`");
         CheckedStack::failed(key, &error)
     });
     checked.extend(left);

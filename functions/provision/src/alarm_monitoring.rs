@@ -39,7 +39,11 @@ impl<'s> Watch<'s> {
         match Box::pin(self.look(triggers)).await {
             Ok(problem) => problem.map_or(Ok(()), |problem| Err(problem.during_deploy())),
             Err(error) => {
-                tracing::warn!(error = error.message(), "the alarms could not be read");
+                tracing::warn!(
+                    error = error.message(),
+                    "the rollback alarms could not be read; the deploy continues, and \
+                    reads them again later"
+                );
                 Ok(())
             }
         }

@@ -89,7 +89,11 @@ impl Round<'_> {
             let waited = system::since(since);
             system::sleep((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
             if let Err(error) = self.read(&keys).await {
-                tracing::warn!(error = error.message(), "the stack waits for its turn");
+                tracing::warn!(
+                    error = error.message(),
+                    "the progress of the stack's dependencies could not be read, so the stack \
+                    waits until they have finished; nothing has to be done"
+                );
                 self.next.set(Some(NextStep::Turn));
             }
             if self.next.get().is_some() {
@@ -120,7 +124,13 @@ impl Round<'_> {
 }
 
 fn steps_of(round: &EarlyPlan) -> Result<PlanDocument> {
-    round.plan.clone().ok_or_else(|| Error::new(Code::InternalError, "the early creates have no plan"))
+    round.plan.clone().ok_or_else(|| {
+        Error::new(
+            Code::InternalError,
+            "cdkd has no plan for the resources that it creates while the \
+        stack's dependencies are still deploying",
+        )
+    })
 }
 
 /// A rollback that has waited for the early creates of later stacks.
@@ -142,10 +152,11 @@ impl Rollback {
         };
         let error = error.unwrap_or_else(|| {
             let message = format!(
-                "a stack that {} depends on failed, after this stack had already started to create resources",
+                "{} had already started to create resources when a stack that it depends on failed",
                 stack.key()
             );
-            Error::new(Code::ProvisioningFailed, message).hint("deploy again, or destroy the stack")
+            Error::new(Code::ProvisioningFailed, message)
+                .hint("correct the error of the stack that failed, and deploy again")
         });
         Self { error, outcome, is_needed }
     }
@@ -175,9 +186,13 @@ impl Rollback {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         }
         if self.is_needed {
-            let message = "a dependent stack could not roll back the resources that it had already created, and they may use resources of this stack";
+            let message = format!(
+                "{} was not rolled back: a dependent stack could not delete its new resources, which may still use \
+                this stack",
+                stack.key()
+            );
             let reason = Error::new(Code::StackHasActiveImportsError, message)
-                .hint("deploy again, or destroy both stacks");
+                .hint("deploy again; to give up instead, destroy both stacks");
             return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
         }
         if self.has_had_turn() {

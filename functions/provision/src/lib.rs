@@ -75,8 +75,8 @@ enum Action {
 
 /// Returns `{status, deletes, error?, stack}` for `{action, run, stack}`. See `statemachine/contracts.md`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let hint =
-        "`action` is one of recover, createEarly, apply, rollBack, restore, undo, publishProxy, cleanUp";
+    let hint = "start the state machine `cdkd-deploy`, which invokes this function. `action` is one of recover, createEarly, apply, \
+         rollBack, restore, undo, publishProxy, cleanUp";
     let Payload { action, run, stack, error, is_needed } =
         parse_payload(payload, "provision").map_err(|error| error.hint(hint))?;
 

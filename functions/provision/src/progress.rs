@@ -85,7 +85,11 @@ impl<'r> Reporter<'r> {
             progress.keep_steps_of(earlier);
         }
         if let Err(error) = documents.write_of(&StackRef::from(key), &progress).await {
-            tracing::warn!(error = error.message(), "the progress could not be written");
+            tracing::warn!(
+                error = error.message(),
+                "the progress of the stack could not be saved, so its display may lag; the \
+                deploy is not affected"
+            );
         }
     }
 }

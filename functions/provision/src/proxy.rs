@@ -81,10 +81,9 @@ impl Exports<'_> {
                 .flatten()
                 .find(|output| output["OutputKey"] == output_of_import(name));
             if held.is_none_or(|held| held["OutputValue"] != planned.value) {
-                let message = format!("the CloudFormation export `{name}` changed after this run read it");
-                return Err(
-                    Error::new(Code::ProducerBeingDestroyedError, message).hint("start the run again")
-                );
+                let message = format!("the CloudFormation export `{name}` changed after this deploy read it");
+                return Err(Error::new(Code::ProducerBeingDestroyedError, message)
+                    .hint("deploy again to use the new value"));
             }
         }
         Ok(())
@@ -136,7 +135,11 @@ impl Exports<'_> {
             self.note_proxy(record.proxy().without(proxy.added)).await
         };
         if let Err(error) = restored.await {
-            tracing::warn!(error = error.message(), "the proxy stack was not restored");
+            tracing::warn!(
+                error = error.message(),
+                "after the rollback, the stack's exports were not restored in CloudFormation; the \
+                next deploy restores them"
+            );
         }
     }
 

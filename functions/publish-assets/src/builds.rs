@@ -13,7 +13,7 @@ use cdkd_core::assembly::manifests::asset_manifest::{ImageBuild, Packaging};
 use cdkd_core::assets::collect::File;
 use cdkd_core::assets::image_build::build_input;
 use cdkd_core::assets::images::Image;
-use cdkd_core::{Code, Error};
+use cdkd_core::{Code, Error, NextCommand};
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::{Publishing, Stop, plan};
@@ -157,14 +157,17 @@ fn no_builder(image: &Image) -> Error {
         ),
     )
     .hint(
-        "install cdkd with the parameter `ImageBuilds=on`. Or build the image in your pipeline, and either push it \
-         with that tag, or save it with `docker save` and use the archive in the app as a `TarballImageAsset`",
+        format!("let cdkd build images with {}; or build the image yourself, and push it to that repository with that \
+         tag", NextCommand::install().with_parameter("ImageBuilds", "on")),
     )
 }
 
 fn failed(image: &Image, build: &Build, why: &str, lines: &[String]) -> Error {
     Error::new(Code::ImageBuildFailed, format!("the image `{}` could not be built: {why}", image.title))
-        .hint(format!("see the log of the CodeBuild build `{}` for the full output", build.id))
+        .hint(format!(
+            "find the cause in the log of the CodeBuild build `{}`, correct it, and deploy again",
+            build.id
+        ))
         .detail("build", build.id.as_str())
         .detail("log", lines.to_vec())
 }

@@ -80,7 +80,10 @@ impl<'a> Images<'a> {
 
     fn registry(&self, image: &Image) -> Result<&ImageRegistry> {
         self.registries.get(&place(self.publishing.invocation, image)).ok_or_else(|| {
-            Error::new(Code::InternalError, format!("no registry for image `{}`", image.title))
+            Error::new(
+                Code::InternalError,
+                format!("cdkd has not connected to the ECR registry for the image `{}`", image.title),
+            )
         })
     }
 
@@ -186,9 +189,15 @@ impl<'a> Images<'a> {
                 Ok(manifests.get(&image.name.tag).map(|manifest| manifest.digest.clone()).unwrap_or_default())
             }
             // `read-assembly` refuses these.
-            ImageSource::Executable(_) => {
-                Err(Error::new(Code::InternalError, format!("no source for image `{}`", image.title)).into())
-            }
+            ImageSource::Executable(_) => Err(Error::new(
+                Code::InternalError,
+                format!(
+                    "cdkd tried to publish the image `{}`, which has no source that cdkd \
+                    supports",
+                    image.title
+                ),
+            )
+            .into()),
         }
     }
 
@@ -199,10 +208,16 @@ impl<'a> Images<'a> {
         path: &str,
     ) -> Result<String, Stop> {
         let FileTreeEntry::File(held) = self.publishing.source.tree.find(path)? else {
-            return Err(Error::new(Code::InvalidAssembly, format!("the assembly has no file `{path}`"))
-                .hint("upload all of `cdk.out`, as `cdk synth` left it")
-                .detail("path", path)
-                .into());
+            return Err(Error::new(
+                Code::InvalidAssembly,
+                format!(
+                    "the uploaded cloud assembly has no file `{path}`, which is the \
+                archive of a container image"
+                ),
+            )
+            .hint("run `cdk synth` again, and deploy all of `cdk.out` without removing files")
+            .detail("path", path)
+            .into());
         };
         // The semaphore is never closed.
         let _permit = self.archives.acquire().await;

@@ -66,7 +66,10 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "publish-assets")?;
     let run = &payload.run;
     if run.dry_run {
-        return Err(Error::new(Code::InvalidInput, "a dry run does not publish assets"));
+        return Err(Error::new(Code::InvalidInput, "a dry run does not publish assets").hint(
+            "start the state machine `cdkd-deploy` \
+            without `dryRun` to publish them",
+        ));
     }
 
     // Several stacks may need one asset. It is published once.
@@ -307,13 +310,12 @@ impl<'a> Publishing<'a> {
             Refusal::Denied { permission, said } => denied(to, permission, &said, account),
             Refusal::NoStorage => Error::new(
                 Code::BucketUnavailable,
-                format!("asset `{}` could not be published: {} `{}` does not exist", to.asset, to.kind, to.storage),
+                format!(
+                    "asset `{}` could not be published: {} `{}` does not exist",
+                    to.asset, to.kind, to.storage
+                ),
             )
-            .hint(format!(
-                "create cdkd's asset storage with {}, and add `--region` if the stack is not in the region where cdkd is \
-                 installed; if the app uses the CDK bootstrap bucket and repository, run `cdk bootstrap`",
-                NextCommand::bootstrap(None)
-            ))
+            .hint(how_to_create_storage(to, account))
             .detail(to.kind, to.storage),
             Refusal::Other(error) => error.detail("asset", to.asset),
         }
@@ -324,7 +326,7 @@ impl<'a> Publishing<'a> {
         let name = self.slow.borrow().clone().unwrap_or_default();
         Error::new(
             Code::AssetTooLarge,
-            format!("asset `{name}` could not be published within the time limit of `cdkd-publish-assets`"),
+            format!("asset `{name}` could not be published within the time limit of the Lambda function `cdkd-publish-assets`"),
         )
         .hint("raise the installation's parameters `FunctionTimeLimit` and `MemorySize` (CPU comes with memory), or make the asset smaller")
         .detail("asset", name)
@@ -340,4 +342,24 @@ fn distinct<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
         }
     }
     found.into_iter().map(|error| Error::clone(error)).collect()
+}
+
+/// Says how to create a missing bucket or repository. A default name tells who creates it, and ends with its region.
+fn how_to_create_storage(to: Destination<'_>, account: &str) -> String {
+    let region = to.storage.split_once(&format!("-{account}-")).map(|(_, region)| region);
+    match region {
+        Some(region) if to.storage.starts_with("cdkd-") => {
+            format!(
+                "create cdkd's asset storage with {}, and deploy again",
+                NextCommand::bootstrap(Some(region))
+            )
+        }
+        Some(region) if to.storage.starts_with("cdk-") => {
+            format!("create the {} with `cdk bootstrap aws://{account}/{region}`, and deploy again", to.kind)
+        }
+        _ => format!(
+            "create the {}, or correct its name in the synthesizer of the stack; then deploy again",
+            to.kind
+        ),
+    }
 }

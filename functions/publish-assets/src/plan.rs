@@ -59,15 +59,18 @@ pub(crate) fn job<'a>(
     let fault = |problem: &str| {
         Error::new(
             Code::InvalidAssembly,
-            format!("asset `{}`: `{}` in the assembly {problem}", file.name, file.path),
+            format!(
+                "asset `{}` cannot be published: `{}` in the uploaded cloud assembly {problem}",
+                file.name, file.path
+            ),
         )
-        .hint("upload all of `cdk.out`, as `cdk synth` left it")
+        .hint("run `cdk synth` again, and deploy all of `cdk.out` without changing its files")
         .detail("path", file.path.as_str())
     };
 
     let mut wanted = AssetToPublish::default();
     let (body, max_size) = match (source.tree.find(&file.path)?, file.packaging) {
-        (FileTreeEntry::Nothing, _) => return Err(fault("is not there")),
+        (FileTreeEntry::Nothing, _) => return Err(fault("is missing")),
         (FileTreeEntry::Folder(_), Packaging::File) => {
             return Err(fault("is a folder, but is to be published as a file"));
         }
@@ -111,7 +114,7 @@ pub(crate) fn job<'a>(
                 file.name
             ),
         )
-        .hint("upload such a file to S3 yourself, and refer to it by bucket and key"));
+        .hint("upload the file to S3 yourself, and refer to it in the app by bucket and key"));
     }
 
     let content_type = match file.packaging {

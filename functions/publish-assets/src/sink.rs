@@ -111,7 +111,10 @@ impl<'a> Sink<'a> {
         match self.on_their_way.join_next().await {
             Some(Ok(part)) => self.done.push(part?),
             Some(Err(error)) => {
-                let message = format!("a part of `{}` was lost: {error}", self.key);
+                let message = format!(
+                    "the upload of a part of the asset `{}` to S3 stopped unexpectedly: {error}",
+                    self.key
+                );
                 return Err(Refusal::Other(Error::new(Code::InternalError, message)));
             }
             None => {}

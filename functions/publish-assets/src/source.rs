@@ -66,8 +66,9 @@ impl OpenAssembly {
         let location = Location::parse(&upload.address).ok_or_else(|| {
             Error::new(
                 Code::InvalidState,
-                format!("`{}` is not the S3 location of a cloud assembly", upload.address),
-            )
+                format!("this deploy has saved `{}` as the S3 location of its cloud assembly, which is not a valid \
+                    location", upload.address),
+).hint("start a new deploy")
         })?;
         let tree = match &location {
             Location::Zip { bucket, key } => zips(invocation, upload, assets, bucket, key).await?,
@@ -204,6 +205,7 @@ fn check_count(tree: &FileTree<SourceFile>) -> Result<()> {
     if tree.len() as u64 <= MAX_ENTRIES {
         return Ok(());
     }
-    Err(Error::new(Code::AssemblyTooLarge, format!("the assembly has more than {MAX_ENTRIES} files"))
-        .hint("is this the folder `cdk.out` that `cdk synth` wrote?"))
+    Err(Error::new(Code::AssemblyTooLarge, format!("the assembly has more than {MAX_ENTRIES} files")).hint(
+        "upload only the folder `cdk.out`; if its assets have that many files, bundle them or exclude files",
+    ))
 }

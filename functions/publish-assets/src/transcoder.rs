@@ -134,6 +134,6 @@ pub(crate) fn broken(source: &SourceFile, why: &str) -> Error {
     match &source.entry {
         Some(entry) => damaged(entry, why),
         None => Error::new(Code::InvalidAssembly, format!("`{}` in the assembly {why}", source.object.key))
-            .hint("upload the assembly again"),
+            .hint("the file is damaged: create it again, run `cdk synth`, and deploy again"),
     }
 }

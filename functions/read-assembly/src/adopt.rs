@@ -148,8 +148,8 @@ impl Adoption {
         self.warnings.extend(policy_warnings(key, stack, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
-                "CloudFormation keeps a proxy stack of {key}, because resources use its `AWS::StackId`; this lets you \
-                 return them to CloudFormation later with the same stack id"
+                "resources of {key} use `AWS::StackId`, so CloudFormation keeps a proxy stack: an empty stack with the same id. Do \
+                 not delete it, or the resources cannot return to CloudFormation with that id"
             ));
         }
         self.stacks.insert(key.clone(), adopted);
@@ -168,7 +168,8 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
     }
     if stack.has_frozen_resources() {
         warnings.push(format!(
-            "the stack policy of {key} denies `Update:Modify`, but cdkd will change these resources in place"
+            "the stack policy of {key} denies `Update:Modify` for some resources, which cdkd does not enforce: after the adoption, a \
+             deploy can change these resources in place"
         ));
     }
     warnings
@@ -212,7 +213,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         let stack = stack.filter(|stack| !proxy::is_proxy(&stack.template));
         let missing = || {
             let message = format!("CloudFormation has no stack `{name}` in {region}");
-            Error::new(Code::CannotAdopt, message)
+            Error::new(Code::CannotAdopt, message).hint("check the name and the region; a stack that was never deployed needs no adoption, so just deploy it")
         };
         return stack.map(Box::new).map(Found::ToAdopt).ok_or_else(missing);
     };
@@ -220,8 +221,13 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     let known_id = invocation.cloudformation.stack_id(region, name).await?;
     let has_resources = known_id.is_some() && invocation.cloudformation.has_resources(region, name).await?;
     if has_resources && known_id.is_some_and(|known| known != stack_id) {
-        let message = format!("both cdkd and CloudFormation have a separate stack {key}");
-        return Err(Error::new(Code::CannotAdopt, message).hint("delete the stack that you do not need"));
+        let message = format!(
+            "{key} cannot be adopted: both cdkd and CloudFormation have a separate stack of that name"
+        );
+        return Err(Error::new(Code::CannotAdopt, message).hint(
+            "decide which of the two you need, and delete the other; check first \
+            that they share no resources",
+        ));
     }
     let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
     let nested = nested.map(|(_, state)| state.id().to_string());
@@ -239,9 +245,9 @@ fn check_parameters(
 ) -> Result<()> {
     let missing = stack.hidden_parameters.iter().filter(|name| !is_given(name)).map(|name| {
         stack.parameters.insert(name.clone(), json!("{{resolve:secretsmanager:unknown}}"));
-        let message = format!("CloudFormation hides the value of the parameter `{name}` of {key}");
+        let message = format!("cdkd needs the parameter `{name}` to adopt {key}, but CloudFormation hides its value (`NoEcho`)");
         Error::new(Code::MissingParameter, message).hint(format!(
-            "give it as a reference to a secret: `--parameter '{}:{name}={{{{resolve:secretsmanager:…}}}}'`",
+            "store the value in Secrets Manager, and add `--parameter '{}:{name}={{{{resolve:secretsmanager:…}}}}'`",
             key.stack
         ))
     });
@@ -263,11 +269,11 @@ async fn outputs_in_use(
         Vec::from_iter(of_nested.map(|importer| importer.key.stack.as_str()).collect::<BTreeSet<_>>());
     if !of_nested.is_empty() {
         let message = format!(
-            "these CloudFormation stacks import from a nested stack of {key}: {}",
+            "{key} cannot be adopted alone, because these CloudFormation stacks import from one of its nested stacks: {}",
             of_nested.join(", ")
         );
         return Err(Error::new(Code::CannotAdopt, message)
-            .hint(format!("adopt them together: add {}", of_nested.join(" ")))
+            .hint(format!("adopt them together: add {} to the command", of_nested.join(" ")))
             .detail("consumers", of_nested));
     }
     let template = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str());
@@ -305,7 +311,8 @@ async fn outputs_to_keep(
 fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<String> {
     (!kept_outputs.is_empty()).then(|| {
         format!(
-            "CloudFormation keeps a proxy stack of {key}, because other stacks use its outputs {}",
+            "CloudFormation keeps a proxy stack of {key}, a small stack that cdkd maintains for you, because other \
+             stacks use its outputs {}",
             kept_outputs.iter().cloned().collect::<Vec<_>>().join(", ")
         )
     })

@@ -181,7 +181,8 @@ fn lasting_stacks(
             ));
         } else if rules.needs_saved_plan(key) || rules.guards_data(key) {
             notices
-                .push(format!("a rule of the installation may refuse the destroy of {key} when it expires"));
+                .push(format!("a rule of the installation protects {key}, so its automatic destroy may be refused when it expires; \
+                    destroy it yourself in that case"));
         }
     }
     notices

@@ -50,8 +50,15 @@ impl EarlierSelection {
 
         match meant {
             Some(meant) if meant.point != *now => {
-                let message = format!("the run `{}` deployed while this rollback was waiting", now.run);
-                let hint = format!("to undo that run too, add `--to {}`", meant.point.name());
+                let message = format!(
+                    "nothing was rolled back, because the newer run `{}` deployed while this rollback \
+                    was waiting",
+                    now.run
+                );
+                let hint = format!(
+                    "to undo the newer run too, repeat the rollback and add `--to {}`",
+                    meant.point.name()
+                );
                 Err(Error::new(Code::PlanOutdated, message).hint(hint))
             }
             _ => Ok(()),

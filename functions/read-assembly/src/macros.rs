@@ -73,7 +73,8 @@ pub(crate) async fn expand(
     }
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
-            "a `TemplateURL` uses a value from `{}` as it was before this deploy; if this deploy changes the value, deploy once more",
+            "the `TemplateURL` of a nested stack uses an output of `{}`, with its value from before this deploy; if this deploy \
+             changes the value, deploy once more",
             stack.name
         ));
     }
@@ -81,7 +82,8 @@ pub(crate) async fn expand(
         for stack in &selection.stacks {
             for name in stack.provided_macros().into_iter().filter(|name| expanded.own.contains(name)) {
                 selection.warnings.push(format!(
-                "the macro `{name}` ran in the version from before this deploy; if `{}` changes the macro, deploy once more",
+                "the macro `{name}` ran in the version from before this deploy; if this deploy of `{}` changes the \
+                 macro, deploy once more",
                 stack.name
             ));
             }
@@ -171,6 +173,7 @@ async fn import(
     let view = View::before_task(invocation, run, &input.options);
     let imported = view.import(key, reads, &PlannedStacks::default(), &DroppedExports::new()).await;
     imported.map_err(|error| {
-        error.hint("a `TemplateURL` needs this value before any stack is deployed, so first deploy the stack that provides it")
+        error.hint("the `TemplateURL` of a nested stack needs this value before the deploy starts, so first deploy the \
+            stack that provides it")
     })
 }

@@ -89,7 +89,11 @@ async fn read_adopted_stacks(
     // An earlier run may have put all stacks on record. Then CloudFormation only has to let go of them.
     let (stacks, adoption) = adopt::read_stacks(invocation, run, input, &region).await?;
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
-        let response = without_stacks(vec!["the stacks are already in the state".to_owned()]);
+        let response = without_stacks(vec![
+            "an earlier adoption has already put the stacks in the state of cdkd; this one only \
+            removes them from CloudFormation"
+                .to_owned(),
+        ]);
         let cloudformation_stacks = adoption.cloudformation_stacks;
         return Ok(Found::NoTemplates(Box::new(Response { cloudformation_stacks, ..response })));
     }

@@ -45,13 +45,13 @@ fn check_found(wanted: &[String], found: &[String], stacks: &Descriptions) -> Re
     let mut errors = Vec::new();
     for name in wanted.iter().filter(|name| !found.contains(name)) {
         let message = format!(
-            "cdkd cannot stop managing `{name}`: it is neither a logical id in these stacks nor the physical id of a \
-             resource that is waiting to be deleted"
+            "cdkd cannot stop managing `{name}`: the named stacks have no resource with that logical id, and no undeleted old \
+             resource with that physical id"
         );
         let mut error = Error::new(Code::InvalidInput, message);
         if let Some(stack) = stacks.keys().next() {
             error = error.hint(format!(
-                "{} lists the construct paths and the logical ids",
+                "correct the name; {} lists the construct paths and the logical ids",
                 NextCommand::resources(stack)
             ));
         }

@@ -122,7 +122,7 @@ fn first_notices(point: &RollbackPoint, undone_runs: Vec<String>) -> Vec<String>
         vec![format!("the stacks are rolled back to how they were {when} the run `{}`", point.run)];
     notices.extend(undone_runs);
     notices.push(
-        "resources that were deleted since then are recreated, but their data is not restored".to_owned(),
+        "resources that later deploys have deleted are recreated, but their data is not restored".to_owned(),
     );
     notices
 }
@@ -138,7 +138,10 @@ fn describe(
 
     for (key, Returning { record, revision, undone }) in stacks {
         let Some(revision) = revision else {
-            rollback.notices.push(format!("{key} did not exist at that time, so the rollback destroys it"));
+            rollback.notices.push(format!(
+                "{key} did not exist yet at the point that the rollback returns to, so the \
+                rollback destroys it"
+            ));
             rollback.newer.push((key, record));
             continue;
         };
@@ -146,7 +149,8 @@ fn describe(
         let comes_back = record.is_new();
         if comes_back {
             rollback.notices.push(format!(
-                "{key} was removed since then, so the rollback creates it again. Its resources start empty, unless they \
+                "{key} was removed after the deploy that the rollback returns to, so the rollback creates it again. Its resources \
+                 start empty, unless they \
                  were retained or moved"
             ));
         }
@@ -217,7 +221,7 @@ async fn returning(
     let Some(first) = keys.first() else { return Ok(Part::AsThen) };
     let revision = async {
         let Some(digest) = RollbackScope::revision(key, first)? else { return Ok(None) };
-        let lost = || cannot_go_back(key, first, "that revision is no longer kept");
+        let lost = || cannot_go_back(key, first, "the template of that deploy is no longer kept");
         let revision = revisions.read_earlier(digest).await?.ok_or_else(lost)?;
         // A stack gets an empty revision while it is pruned.
         let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
@@ -242,14 +246,17 @@ async fn returning(
     // The history was listed before the record was read. A deploy in between has added an entry, and then the
     // two do not fit.
     if revisions.history().await?.entries.last() != history.entries.last() {
-        return Err(Error::new(Code::PlanOutdated, format!("another run started to deploy {key}"))
-            .hint("start the run again"));
+        return Err(Error::new(
+            Code::PlanOutdated,
+            format!("another run started to deploy {key} while this rollback was being planned"),
+        )
+        .hint("wait for that deploy to finish, and start the rollback again"));
     }
     if revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await? {
         return Ok(Part::AsThen);
     }
     if first.before == Before::New && had_predecessor(invocation, scope, key, first).await? {
-        let why = "cdkd stopped managing an earlier stack of that name, which may have existed at that time";
+        let why = "cdkd once managed another stack of that name, and cannot tell whether that stack existed at the time";
         return Ok(Part::Excluded(scope.left_behind(key, why)));
     }
     Ok(Part::GoesBack(Box::new(Returning { record, revision, undone })))

@@ -5,7 +5,7 @@ use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::StackRef;
 use cdkd_core::state::conversion;
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, NextCommand, Result};
 
 /// Returns those of the stacks whose records have to be converted. Refuses them if that is not possible, or if CloudFormation
 /// has others of the run.
@@ -30,9 +30,14 @@ pub(crate) async fn to_convert(
             let is_on_record = invocation.state.records().read(key).await?.is_some();
             if !is_on_record || invocation.cloudformation.has_resources(region, key.stack.as_str()).await? {
                 let message = format!(
-                    "{key} was not deployed by the cdkd command line tool, unlike other stacks that you named"
+                    "{key} cannot be adopted with the other stacks that you named: they were deployed by the separate tool `cdkd` \
+                     (npm), and it was not"
                 );
-                return Err(Error::new(Code::CannotAdopt, message).hint("adopt it with a separate command"));
+                return Err(Error::new(Code::CannotAdopt, message).hint(format!(
+                    "adopt it with a separate command: \
+                    {}",
+                    NextCommand::adopt([key])
+                )));
             }
         }
     }
@@ -42,7 +47,7 @@ pub(crate) async fn to_convert(
 /// Says what becomes of a stack.
 pub(crate) fn notice(stack: &StackRef) -> String {
     format!(
-        "{} is taken over from the cdkd command line tool, which must not deploy it any more; only its state record changes",
+        "{} is adopted from the separate tool `cdkd` (npm), which must not deploy it any more; its resources do not change",
         stack.key()
     )
 }

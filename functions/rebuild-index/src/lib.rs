@@ -37,7 +37,7 @@ pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
     let region = event["region"].as_str().map(str::parse::<Region>).transpose()?;
     if region.is_none() && event["all"] != true {
         return Err(Error::new(Code::InvalidInput, "the payload of rebuild-index names nothing to rebuild")
-            .hint("give `{\"region\": \"eu-west-1\"}` or `{\"all\": true}`"));
+            .hint("invoke the function with `{\"region\": \"eu-west-1\"}` or `{\"all\": true}`"));
     }
 
     Ok(with_warnings(rebuild(region.as_ref(), &invocation).await?, &warnings))
@@ -96,7 +96,8 @@ async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation)
             tracing::warn!(
                 error = error.message(),
                 stack = root.stack.as_str(),
-                "a lost record may not be reported"
+                "the state of this stack is lost, and the notification about it could not be sent; `cdkdctl status` \
+                 says how to restore it"
             );
         }
     }

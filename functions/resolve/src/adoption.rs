@@ -157,8 +157,13 @@ impl Reader<'_> {
 }
 
 fn unreadable(key: &RecordKey, read: &ResourceRead, why: &str) -> Error {
-    let message = format!("`{}` ({}) cannot be read: {why}", read.id, read.state.type_name());
+    let message = format!(
+        "the stack cannot be adopted, because cdkd cannot read `{}` ({}) from AWS: \
+        {why}",
+        read.id,
+        read.state.type_name()
+    );
     Error::new(Code::CannotAdopt, message)
-        .hint("if the role `cdkd-exec` lacks a permission, allow it; otherwise try again")
+        .hint("run the adoption again; if AWS has denied an action, first allow that action for cdkd's execution role `cdkd-exec`")
         .place(&TemplateLocation::stack(key.stack.as_str()).at(&read.id))
 }

@@ -73,7 +73,12 @@ pub(crate) async fn deploy(
     let response = findings.write(invocation, run, &config, None).await?;
 
     if task.options.fail {
-        no_changes(&response.stacks, &run.document(TEXT), &response.result)?;
+        no_changes(
+            &response.stacks,
+            &invocation.settings.runs_bucket,
+            &run.document(TEXT),
+            &response.result,
+        )?;
     }
     Ok(response)
 }
@@ -197,7 +202,7 @@ impl Findings {
 }
 
 /// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
-fn no_changes(summaries: &[StackSummary], plan: &str, result: &str) -> Result<()> {
+fn no_changes(summaries: &[StackSummary], runs_bucket: &str, plan: &str, result: &str) -> Result<()> {
     let changed: Vec<String> = summaries
         .iter()
         .filter(|summary| summary.changes == Some(true))
@@ -213,7 +218,7 @@ fn no_changes(summaries: &[StackSummary], plan: &str, result: &str) -> Result<()
         Code::PlanHasChanges,
         format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), summaries.len()),
     )
-    .hint(format!("see the plan at {plan} in cdkd's runs bucket"))
+    .hint(format!("`--fail` makes any change an error; deploy the app to apply the changes. The plan is at s3://{runs_bucket}/{plan}"))
     .detail("plan", plan)
     .detail("result", result))
 }

@@ -29,7 +29,13 @@ pub(crate) async fn plan_round(
     let key = stack.key();
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let Some(start) = prepared.of(&key).early else {
-        return Err(Error::new(Code::InternalError, format!("{key} is not to start early")));
+        return Err(Error::new(
+            Code::InternalError,
+            format!(
+                "cdkd tried to create resources of {key} before its dependencies had \
+            finished, although the plan does not allow that"
+            ),
+        ));
     };
     let mut producers = Producers::default();
     documents.update_producers(&mut producers, &start.watched(), &start).await?;

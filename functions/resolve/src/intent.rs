@@ -141,10 +141,15 @@ impl<'a> HandshakeEffects<'a> {
     }
 
     fn participant(&self, key: &RecordKey) -> Result<&Participant<'a>> {
-        self.participants
-            .iter()
-            .find(|participant| participant.session.key == *key)
-            .ok_or_else(|| Error::new(Code::InternalError, format!("{key} has no part in the handshake")))
+        self.participants.iter().find(|participant| participant.session.key == *key).ok_or_else(|| {
+            Error::new(
+                Code::InternalError,
+                format!(
+                    "cdkd tried to check the imports and exports of {key}, which is \
+                not a stack of this deploy"
+                ),
+            )
+        })
     }
 }
 

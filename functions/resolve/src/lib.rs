@@ -108,7 +108,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
         error.hint(
-            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, survey, adopt or early",
+            "start the state machine `cdkd-deploy`, which invokes this function. The payload needs `run`, and `stack` or `stacks`; \
+             the optional `action` is check, prepare, survey, adopt or early",
         )
     })?;
 

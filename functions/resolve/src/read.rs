@@ -236,10 +236,11 @@ async fn check_nested_names_are_free(
         }
 
         let message = format!(
-            "the state record of {nested} already exists, because an earlier nested stack of that name was retained"
+            "the nested stack {nested} cannot be created: an earlier nested stack of that name was retained, and its state already exists"
         );
         let hint = format!(
-            "give the nested stack another logical id, or delete `{}` from the state bucket; the retained resources stay in AWS",
+            "give the new nested stack another logical id. To reuse the id, delete s3://{}/{}; the retained resources stay in AWS",
+            invocation.settings.state_bucket,
             nested.state(&invocation.settings.prefix)
         );
         errors

@@ -160,7 +160,7 @@ async fn judge_alone(invocation: &Invocation, plan: RunPlan<'_>) -> Result<(Depl
         survey::verdict(invocation, &View::new(invocation), &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
 
-    let lost = || Error::new(Code::InternalError, "the plan of the run has lost its stack");
+    let lost = || Error::new(Code::InternalError, "the plan of this deploy has no stack");
     let deployment = plan.into_deployments().next().ok_or_else(lost)?;
     let prepared = verdict.stacks.remove(&id(deployment.stack.key())).unwrap_or_default();
     Ok((deployment, prepared))

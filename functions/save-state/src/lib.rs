@@ -54,7 +54,8 @@ use crate::scheduled::sweep;
 /// How many stacks are worked on at once. Each reads and writes a few documents.
 const AT_ONCE: usize = 40;
 /// The hint for a payload that cannot be read.
-const ACTIONS: &str = "`action` is one of reservePlace, joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, \
+const ACTIONS: &str = "start the state machine `cdkd-deploy`, which invokes this function. `action` is one of reservePlace, joinLine, \
+    begin, move, wave, wait, signal, awaitConsumers, signalProducers, \
     publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, restore, sweep, notify";
 
 #[derive(Deserialize)]

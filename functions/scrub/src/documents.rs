@@ -203,7 +203,7 @@ impl<'d> Documents<'d> {
         while let Some(key) = mentions.producers.difference(&seen).next().cloned() {
             let producer = self.producer(&key).await.map_err(|error| {
                 let message = format!(
-                    "{key} may have passed a secret to this stack, but could not be scanned: {}",
+                    "this stack uses outputs of {key}, which may contain secrets, and {key} could not be scanned: {}",
                     error.message()
                 );
                 Error::new(error.code(), message)
@@ -294,7 +294,8 @@ pub(crate) fn parsed(
     record.map_err(|error| {
         let key = &object.key;
         let Some(version) = object.version.as_deref().filter(|_| !object.current) else {
-            return Error::new(Code::InvalidState, format!("`{key}` is not a valid state record: {error}"))
+            return Error::new(Code::InvalidState, format!("the state file `{key}` is damaged, so it could not be scanned \
+                for secrets: {error}"))
                 .hint(repair_hint(key));
         };
 
@@ -304,9 +305,10 @@ pub(crate) fn parsed(
             quoted(version)
         );
         let message = format!(
-            "the earlier version `{version}` of `{key}` is not a valid state record ({error}); delete it with `{delete}`"
+            "the earlier version `{version}` of the state file `{key}` is damaged ({error}); delete it with `{delete}`"
         );
-        Error::new(Code::InvalidState, message).hint("cdkd cannot scan that version, so it may contain secrets")
+        Error::new(Code::InvalidState, message).hint("that version cannot be scanned, and may contain secrets; in the command, \
+            replace STATE-BUCKET with cdkd's state bucket")
     })
 }
 
@@ -319,7 +321,7 @@ fn repair_hint(object_key: &str) -> String {
     };
     match stack {
         Some(stack) => format!(
-            "restore the state record with {}, or delete it if the stack is gone",
+            "restore the state with {}, or delete the file if the stack is gone",
             NextCommand::restore_state(&stack)
         ),
         None => "restore an earlier version of the object, or delete it if the stack is gone".to_owned(),

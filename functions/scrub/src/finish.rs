@@ -56,7 +56,7 @@ async fn examined_in(invocation: &Invocation, run: &Run, batch: usize) -> Result
     let left = units.into_iter().skip(examined.len()).map(|Unit { owner, .. }| {
         let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
             .hint(
-                "see the CloudWatch logs of the function `cdkd-scrub`; the next scrub scans the stack again",
+                "run the scrub again; if that fails too, see the CloudWatch logs of the function `cdkd-scrub`",
             );
         Examined::new(owner).failed(&error)
     });
@@ -83,7 +83,8 @@ async fn correct_indexes(
     for region in regions {
         if let Err(error) = invocation.index.correct(region).await {
             warnings.push(format!(
-                "the export index of {region} may still contain secrets: {}; invoke `cdkd-rebuild-index` with {{\"region\": \"{region}\"}}",
+                "cdkd's list of the exports in {region} may still contain secrets: {}; to rewrite it, invoke the Lambda function \
+                 `cdkd-rebuild-index` with {{\"region\": \"{region}\"}}",
                 error.message()
             ));
             uncorrected.insert(region.clone());

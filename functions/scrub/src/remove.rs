@@ -154,10 +154,14 @@ async fn overwrite(
 ) -> Result<Option<String>> {
     match invocation.aws.store.put(bucket, place, body, Condition::Matches(&read.etag)).await? {
         Written::Yes(_) => Ok(read.version),
-        Written::Lost | Written::Gone => {
-            Err(Error::new(Code::StateConflict, format!("`{place}` changed while its secrets were removed"))
-                .hint("something else wrote to it while the stack was locked; the next scrub scans it again"))
-        }
+        Written::Lost | Written::Gone => Err(Error::new(
+            Code::StateConflict,
+            format!(
+                "the secrets in `{place}` were not removed, because something else changed \
+                the file during the scrub"
+            ),
+        )
+        .hint("run the scrub again")),
     }
 }
 

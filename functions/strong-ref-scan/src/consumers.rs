@@ -46,7 +46,8 @@ pub(crate) async fn scan(
     let readers = if is_whole_stack { readers::of(producer, &all_stacks) } else { Vec::new() };
     for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
         warnings.push(format!(
-            "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}",
+            "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}; destroying {producer} can \
+             break that reference",
             reader.key, reader.output, reader.source
         ));
     }
@@ -101,7 +102,7 @@ fn warnings_of_unknown_names(
     records: &[&Record],
 ) -> Vec<String> {
     if records.is_empty() {
-        return vec![format!("cdkd manages no stack {producer}")];
+        return vec![format!("cdkd manages no stack {producer}; check the name and the region")];
     }
 
     let mut warnings = Vec::new();
@@ -110,7 +111,7 @@ fn warnings_of_unknown_names(
             .iter()
             .any(|record| record.importable().contains_key(name) || record.withdrawing().contains_key(name));
         if !is_known {
-            warnings.push(format!("{producer} has no export `{name}` in cdkd's state"));
+            warnings.push(format!("{producer} has no export `{name}` in cdkd's state; check the name"));
         }
     }
     warnings

@@ -54,7 +54,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Ok(payload) = serde_json::from_value(payload) else {
         let message = "the payload of strong-ref-scan names neither a stack nor an action";
         return Err(Error::new(Code::InvalidInput, message).hint(
-            "give `{\"stack\": \"Net\", \"region\": \"eu-west-1\"}`, with `exports` if only some of them are meant, or \
+            "invoke the function with `{\"stack\": \"Net\", \"region\": \"eu-west-1\"}`, with `exports` if only some \
+             of them are meant, or \
              `{\"action\": \"graph\"}`, with `format` for a format other than JSON",
         ));
     };

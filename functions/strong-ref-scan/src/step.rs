@@ -123,6 +123,7 @@ fn with_hint_of_leftovers(error: Error) -> Error {
 
     let release = NextCommand::release_resource(&consumer, "PHYSICAL_ID");
     error.hint(format!(
-        "if that stack has a resource whose delete keeps failing, leave it in AWS with {release}, and deploy again. Otherwise {others}"
+        "if {consumer} has an old resource whose delete keeps failing, leave that resource in AWS with {release}, and deploy \
+         again. Otherwise {others}"
     ))
 }

@@ -63,8 +63,8 @@ impl Settings {
     pub fn load() -> Result<Self> {
         let need = |name: &str| {
             variable(name).ok_or_else(|| {
-                Error::new(Code::InternalError, format!("the environment variable `{name}` is not set"))
-                    .hint("functions get it from `infra/template.yaml`; install the template that belongs to this code")
+                Error::new(Code::InternalError, format!("the environment variable `{name}` is not set in a Lambda function of cdkd"))
+                    .hint("restore the variable in the function's configuration; cdkd's template `infra/template.yaml` has its value")
             })
         };
         let list = |name: &str| variable(name).map(|names| names.split(',').map(str::to_owned).collect());

@@ -81,7 +81,13 @@ pub fn random() -> Result<[u8; 16]> {
     }
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
-        Error::new(Code::InternalError, format!("the system gives no random bytes: {error}"))
+        Error::new(
+            Code::InternalError,
+            format!(
+                "a Lambda function of cdkd could not get random numbers from its \
+            operating system: {error}"
+            ),
+        )
     })?;
     Ok(bytes)
 }

@@ -19,11 +19,15 @@ impl Client {
         let definition = self.definition(Machine::Deploy.name()).await;
         if definition.is_ok_and(|definition| !definition.contains(cancellation::FOLDER)) {
             let hint = format!(
-                "`aws stepfunctions stop-execution --execution-arn {execution}` stops the run without a rollback; {} \
-                 upgrades the installation",
+                "stop the deploy without a rollback with `aws stepfunctions stop-execution --execution-arn {execution}`; to cancel \
+                 future deploys, run {}",
                 NextCommand::upgrade()
             );
-            return Err(Error::of(Code::InvalidInput, "the installed cdkd cannot cancel a deploy").hint(hint));
+            return Err(Error::of(
+                Code::InvalidInput,
+                "the installed version of cdkd is too old to cancel a deploy",
+            )
+            .hint(hint));
         }
 
         let (bucket, key) = self.cancellation_marker(execution);

@@ -112,7 +112,7 @@ impl Error {
         };
         let made = Self::new(name, format!("could not {doing}: {message}"));
         if is_denied {
-            made.hint("your credentials need this permission")
+            made.hint("your credentials need this permission: allow the action for your IAM role or user, and run the command again")
         } else if message.contains("invalid peer certificate") {
             made.hint("if a proxy of your company signs the certificates, set `AWS_CA_BUNDLE` to the file with its CA certificate")
         } else {

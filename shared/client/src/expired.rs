@@ -77,10 +77,10 @@ impl Client {
         let storage = self.state_storage().await?;
         let markers = self.times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
         Ok(if markers.is_empty() {
-            "cdkd has not yet sent the expiry warning, which comes before the destroy; if this persists, check that \
-             the SNS topics accept it".to_owned()
+            "cdkd destroys it only after it has sent the expiry warning, and has not yet done so; if this persists, check that cdkd \
+             may publish to the stack's SNS topics".to_owned()
         } else {
-            "it is not destroyed until cdkd's next scheduled check".to_owned()
+            "it is not destroyed until cdkd's next scheduled check; nothing has to be done".to_owned()
         })
     }
 }

@@ -118,7 +118,7 @@ impl Client {
     pub async fn lost_records(&self) -> Result<Vec<LossReport>> {
         let response = self.query("cdkd-strong-ref-scan", &json!({ "action": "lost" })).await?;
         Vec::deserialize(&response["lost"])
-            .map_err(|_| Error::of_failure(Failure::unreadable(), "look for lost state records"))
+            .map_err(|_| Error::of_failure(Failure::unreadable(), "look for stacks whose state is lost"))
     }
 
     /// Returns why nothing reads the queue from which the indexes are rebuilt, if that is so.
@@ -140,10 +140,11 @@ impl Client {
         if mappings.iter().all(is_off) {
             return Ok(Some(match mappings.first().and_then(|mapping| mapping["UUID"].as_str()) {
                 Some(id) => format!(
-                    "its event source mapping is disabled; `aws lambda update-event-source-mapping --uuid {id} --enabled` enables it"
+                    "its event source mapping is disabled; enable it with `aws lambda update-event-source-mapping --uuid {id} --enabled`"
                 ),
                 None => format!(
-                    "its event source mapping is deleted; create one for `{FUNCTION}`, like `RebuildIndexSource` in cdkd's template"
+                    "its event source mapping is deleted; create one from the queue to the function `{FUNCTION}`, like \
+                     `RebuildIndexSource` in the CloudFormation stack `cdkd`"
                 ),
             }));
         }

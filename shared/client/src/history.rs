@@ -78,7 +78,14 @@ impl LogReader for StoredLog<'_> {
     async fn read_entry(&self, stack: &RecordKey, key: &EntryKey) -> Result<StoredEntry> {
         let entry = self.client.stored_entry(self.storage, stack, key).await?;
         entry.ok_or_else(|| {
-            Error::of(Code::PlanOutdated, format!("another run changed the history of {stack}"))
+            Error::of(
+                Code::PlanOutdated,
+                format!(
+                    "another run changed the history of {stack} while this command was reading \
+                it"
+                ),
+            )
+            .hint("run the command again")
         })
     }
 
@@ -195,7 +202,15 @@ impl Client {
     async fn summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
         let body = self.listed_object(storage, &run.place).await?;
         let gone = || {
-            Error::of(Code::PlanOutdated, format!("the run `{}` was just removed from the history", run.name))
+            Error::of(
+                Code::PlanOutdated,
+                format!(
+                    "the run `{}` was removed from the history while this command was reading \
+                it",
+                    run.name
+                ),
+            )
+            .hint("run the command again")
         };
         Ok(DeploySummary::read(run, &body.ok_or_else(gone)?)?)
     }

@@ -300,7 +300,8 @@ impl Client {
         self.create_bucket(bucket).await?;
         match self.require_tls(bucket).await {
             Err(error) if error.is(Code::AccessDenied) => log(&format!(
-                "warning: `{bucket}` may accept requests without TLS, because you lack `s3:GetBucketPolicy` or `s3:PutBucketPolicy`"
+                "warning: the bucket `{bucket}` may accept requests without TLS; to enforce TLS, run this command again with the \
+                 permissions `s3:GetBucketPolicy` and `s3:PutBucketPolicy`"
             )),
             required => required?,
         }
@@ -308,7 +309,7 @@ impl Client {
         if head.expected_bucket_owner(&self.account).send().await.is_ok() {
             return Ok(());
         }
-        let doing = format!("upload the package to `{bucket}`");
+        let doing = format!("upload cdkd's functions and template to the bucket `{bucket}`");
         let mut last: Option<(String, Vec<u8>)> = None;
         log(&format!("uploading the package to `{bucket}`"));
         for (name, path) in package.files()? {
@@ -484,7 +485,8 @@ impl Client {
             reasons.push(format!(" {}", explain(&self.config, operation, (*reason).to_owned()).await));
         }
         let message = format!("CloudFormation could not {verb} the stack `cdkd`:{}", reasons.concat());
-        Error::of(Code::InstallationFailed, message).hint("resolve this, and run the command again")
+        Error::of(Code::InstallationFailed, message)
+            .hint("correct the cause that CloudFormation gives, and run the command again")
     }
 
     /// Removes cdkd, with the results of its runs. State records, asset storage and all deployed stacks stay.

@@ -86,7 +86,7 @@ impl Client {
     pub async fn from_config(config: &SdkConfig) -> Result<Self> {
         let region = config.region().map(ToString::to_string).ok_or_else(|| {
             Error::of(Code::NoCredentials, "no region is configured")
-                .hint("set `AWS_REGION` to the region of cdkd")
+                .hint("set `AWS_REGION` to the region in which cdkd is installed")
         })?;
         let region: Region =
             region.parse().map_err(|error| session::profile::with_origin_of_region(error, &region))?;
@@ -96,10 +96,12 @@ impl Client {
         {
             if is_on == Some(true) {
                 let message = format!(
-                    "`{setting}` is on, but cdkd and its functions use only the standard endpoints of AWS"
+                    "`{setting}` is on in your AWS configuration, but cdkd and its functions use only the standard endpoints of AWS"
                 );
-                return Err(Error::of(Code::InvalidInput, message)
-                    .hint(format!("if you may use those, set `AWS_{}=false`", setting.to_uppercase())));
+                return Err(Error::of(Code::InvalidInput, message).hint(format!(
+                    "if you may use the standard endpoints, set `AWS_{}=false`",
+                    setting.to_uppercase()
+                )));
             }
         }
 
@@ -157,7 +159,9 @@ impl Client {
             Ok(object) => match object.body.collect().await {
                 Ok(body) => Ok(Some(body.into_bytes().to_vec())),
                 Err(error) => {
-                    let message = format!("could not finish reading `{key}`: {error}");
+                    let message = format!(
+                        "the download of `{key}` from the bucket `{bucket}` was interrupted: {error}"
+                    );
                     Err(Error::of(Code::ServiceUnavailable, message))
                 }
             },

@@ -42,7 +42,10 @@ impl Package {
             .map_err(|error| error.to_string())
             .and_then(|text| serde_json::from_slice(&text).map_err(|error| error.to_string()));
         let description = description.map_err(|error| {
-            unusable(&path, &error).hint("name the folder that `cargo xtask package` wrote")
+            unusable(&path, &error).hint(
+                "build the package with `cargo xtask package` in cdkd's repository, and name the \
+                folder that it writes",
+            )
         })?;
         let path = folder.join("template.yaml");
         let template = fs::read_to_string(&path).map_err(|error| unusable(&path, &error))?;
@@ -60,8 +63,10 @@ impl Package {
     pub fn check_parameters<'n>(&self, names: impl IntoIterator<Item = &'n String>) -> Result<()> {
         let Some(unknown) = names.into_iter().find(|name| !self.has_parameter(name)) else { return Ok(()) };
         let known: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
-        let hint = nearest(unknown, known.iter().copied())
-            .map_or_else(|| format!("it has {}", known.join(", ")), |near| format!("did you mean `{near}`?"));
+        let hint = nearest(unknown, known.iter().copied()).map_or_else(
+            || format!("the parameters are {}", known.join(", ")),
+            |near| format!("did you mean `{near}`?"),
+        );
         let message = format!("the installation of cdkd has no parameter `{unknown}`");
         Err(Error::of(Code::UnknownParameter, message).hint(hint))
     }

@@ -50,7 +50,10 @@ fn refused(message: String) -> Error {
 pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
     let [first, _, ..] = &obstacles[..] else { return obstacles.pop().map_or(Ok(()), Err) };
 
-    let mut lines = vec![format!("the release has {} obstacles:", obstacles.len())];
+    let mut lines = vec![format!(
+        "the stacks cannot go back to CloudFormation because of {} obstacles:",
+        obstacles.len()
+    )];
     for obstacle in &obstacles {
         let hint = obstacle.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
         lines.push(format!("- {}{hint}", obstacle.message));
@@ -100,8 +103,10 @@ impl Client {
         if self.has_journal(root).await?
             && (stack.wait_until_idle().await?.is_none() || stack.deployed().await?.is_none())
         {
-            return Err(refused(format!("a run is in progress on {root}, or stopped before it finished"))
-                .hint("wait for the run; if it has stopped, deploy the app with cdkd first"));
+            return Err(refused(format!(
+                "{root} cannot go back to CloudFormation, because its last deploy has not finished"
+            ))
+            .hint("wait for that deploy; if it has stopped, deploy the app with cdkd first"));
         }
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
@@ -240,7 +245,10 @@ impl Client {
             let own = record.importable();
             for name in record.exported_names() {
                 if let Some(other) = exporters.insert((&plan.key.region, name.clone()), &plan.key) {
-                    let message = format!("both {other} and {} export `{name}`", plan.key);
+                    let message = format!(
+                        "both {other} and {} export `{name}`, which CloudFormation does not allow",
+                        plan.key
+                    );
                     let hint = "deploy the app first, so that only one stack has this export";
                     return Err(refused(message).hint(hint));
                 }
@@ -261,7 +269,7 @@ impl Client {
                     export.exporting_stack_id().and_then(|id| id.split('/').nth(1)).unwrap_or_default();
                 if own.contains_key(name) && plans.iter().all(|plan| plan.name != owner) {
                     let message = format!(
-                        "{} exports `{name}`, and so does the CloudFormation stack `{owner}`",
+                        "{} cannot go back to CloudFormation: it exports `{name}`, and so does the CloudFormation stack `{owner}`",
                         plan.key
                     );
                     return Err(refused(message).hint("give one of the exports another name first"));
@@ -298,9 +306,12 @@ impl Client {
         stack.wait_until_idle().await?.ok_or_else(|| unknown(key))?;
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
-            let message =
-                format!("cdkd no longer manages {key}, and CloudFormation has only its proxy stack");
-            return Err(refused(message));
+            let message = format!(
+                "there is nothing to release: cdkd no longer manages {key}, and CloudFormation has only its proxy stack, \
+                    which cdkd created to mirror exports and imports"
+            );
+            return Err(refused(message)
+                .hint("delete that CloudFormation stack once no other stack uses its outputs"));
         }
         if template.as_ref().is_some_and(is_being_adopted) {
             return Box::pin(stack.undo_adoption()).await.map(|()| Vec::new());

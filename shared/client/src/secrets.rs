@@ -14,6 +14,9 @@ use serde_json::{Value, json};
 
 use crate::{Client, Error, Result};
 
+/// What to do about a generated secret that cannot be read from its resource.
+const STORE_IT: &str = "store the value in Secrets Manager, and give your code the ARN of that secret";
+
 impl Client {
     /// Returns the plaintext of a secret of a stack in this region.
     ///
@@ -29,7 +32,9 @@ impl Client {
         let reference = reference::parse(token)?;
         let home = reference.home();
         if home.is_none() && secret.account.as_ref().is_some_and(|account| *account != self.account) {
-            return Err(not_found("belongs to another account"));
+            return Err(
+                not_found("belongs to another account").hint("refer to the secret by its ARN in the app")
+            );
         }
         let region = home
             .map(|location| location.region)
@@ -59,7 +64,10 @@ impl Client {
         };
         match value {
             Value::String(text) => Ok(text),
-            Value::Null => Err(not_found("is binary, or lacks the key")),
+            Value::Null => Err(not_found("has no text value").hint(
+                "check that the secret has a `SecretString`, with the JSON key \
+                that the reference names",
+            )),
             other => Ok(other.to_string()),
         }
     }
@@ -75,10 +83,13 @@ impl Client {
             .as_ref()
             .filter(|minted| minted.type_name.starts_with("AWS::") && !schema::is_custom(&minted.type_name));
         let Some(GeneratedSecret { type_name, identifier, attribute }) = of_aws else {
-            return Err(not_found("of a custom resource is masked"));
+            return Err(not_found("that a custom resource returned is masked, and cannot be read again")
+                .hint(STORE_IT));
         };
         if secret.account.as_ref().is_some_and(|account| *account != self.account) {
-            return Err(not_found("belongs to another account"));
+            return Err(
+                not_found("that AWS generated for a resource belongs to another account").hint(STORE_IT)
+            );
         }
         let region = secret.region.as_deref().unwrap_or(region.as_str()).parse()?;
 
@@ -102,9 +113,9 @@ impl Client {
         let model: Value = properties.parse().unwrap_or_default();
 
         let value = schema::attribute(type_name, &model, attribute).and_then(Value::as_str);
-        value
-            .map(str::to_owned)
-            .ok_or_else(|| not_found(&format!("`{attribute}` of {type_name} cannot be read again")))
+        value.map(str::to_owned).ok_or_else(|| {
+            not_found(&format!("`{attribute}` of {type_name} cannot be read again")).hint(STORE_IT)
+        })
     }
 
     /// Finds an identifier that is a credential itself, so that the record has only its digest.
@@ -174,7 +185,12 @@ impl Client {
     /// # Errors
     /// Fails with `NoCredentials`.
     pub async fn credentials(&self) -> Result<Credentials> {
-        let missing = || Error::of(Code::NoCredentials, "the credentials are no longer available");
+        let missing = || {
+            Error::of(Code::NoCredentials, "your AWS credentials are no longer available").hint(
+                "sign in again, \
+            and repeat the command",
+            )
+        };
         self.config
             .credentials_provider()
             .ok_or_else(missing)?

@@ -244,7 +244,10 @@ impl Client {
         let mut names = BTreeSet::new();
         self.each_record(|place, _, body| match serde_json::from_slice(body) {
             Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
-            Err(_) => log(&format!("`{place}` is not JSON, so it was not searched for asset storage.")),
+            Err(_) => log(&format!(
+                "The state file `{place}` is not JSON, so cdkd cannot tell which asset bucket and \
+                repository its stack uses."
+            )),
         })
         .await?;
         Ok(names)

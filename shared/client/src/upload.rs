@@ -163,7 +163,7 @@ impl File {
 
         if crc.sum() != self.crc || size != self.size {
             return Err(std::io::Error::other(format!(
-                "`{}` changed after the command read it",
+                "`{}` changed after the command read it; run the command again when nothing writes to the file",
                 self.path.display()
             )));
         }

@@ -116,13 +116,23 @@ impl Failure {
         } else if self.unknown() {
             Error::new(Code::ServiceUnavailable, message)
         } else if self.denied() {
-            Error::new(Code::AccessDenied, message).hint(
-                "grant the permission to the role of the function that `details.function` or the log names",
-            )
+            Error::new(Code::AccessDenied, message).hint(self.how_to_get_access())
         } else {
             Error::new(Code::ProvisioningFailed, message)
+                .hint("correct the cause that this message gives, and try again")
         }
         .detail("awsCode", self.code)
+    }
+
+    /// Says what to do about a call that AWS has denied to a function. Not every service names the role and the action.
+    fn how_to_get_access(&self) -> &'static str {
+        if self.message.contains("service control policy") {
+            "ask an administrator of your AWS organization to exempt cdkd's IAM roles from that service control policy"
+        } else if self.message.contains("is not authorized to perform") {
+            "allow that action for the IAM role that the message names, and try again"
+        } else {
+            "AWS denied the call to one of cdkd's IAM roles. CloudTrail shows the role and the action: allow it, and try again"
+        }
     }
 }
 

@@ -87,7 +87,11 @@ impl Provider for CloudControlProvider<'_> {
         Box::pin(async move {
             // The request may just have ended.
             if let Err(refused) = self.0.cloud.cancel(request_token).await {
-                tracing::warn!(code = refused.code, "a request could not be cancelled");
+                tracing::warn!(
+                    code = refused.code,
+                    "a Cloud Control request could not be cancelled, and may already have ended; \
+                    nothing has to be done"
+                );
             }
         })
     }

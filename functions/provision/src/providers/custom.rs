@@ -160,7 +160,7 @@ impl Provider for CustomProvider<'_> {
                 tracing::warn!(
                     key,
                     error = error.message(),
-                    "the response of a handler could not be deleted"
+                    "the response of a custom resource could not be deleted from S3; it is deleted later, so nothing has to be done"
                 );
             }
         })

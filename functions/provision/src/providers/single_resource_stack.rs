@@ -319,7 +319,12 @@ impl<'s> StackProvider<'s> {
                 Ok(is_done) => return is_done,
                 Err(refused) if refused.may_pass() => {}
                 Err(refused) => {
-                    tracing::warn!(stack, error = refused.message, "a retained resource stays in its stack");
+                    tracing::warn!(
+                        stack,
+                        error = refused.message,
+                        "a retained resource is still in the CloudFormation stack that \
+                        cdkd created for it; deleting that stack may delete the resource"
+                    );
                     return true;
                 }
             }
@@ -341,7 +346,7 @@ impl<'s> StackProvider<'s> {
                 tracing::warn!(
                     %type_name,
                     error = refused.message,
-                    "the attributes of a resource are not known"
+                    "CloudFormation did not describe this resource type, so `Fn::GetAtt` may not find the attributes of its resources"
                 );
                 Ok(None)
             }

@@ -77,7 +77,11 @@ impl Provider for TemporaryStackProvider<'_> {
 
     fn poll<'a>(&'a self, _request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async {
-            Err(Error::new(Code::InternalError, "the stage of a temporary stack is not known"))
+            Err(Error::new(
+                Code::InternalError,
+                "cdkd has lost track of the temporary CloudFormation stack with which it \
+                provisions this resource",
+            ))
         })
     }
 

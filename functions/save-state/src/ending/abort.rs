@@ -277,7 +277,11 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     if left == Some(UnfinishedState::RolledBack)
         && let Err(error) = Box::pin(revisions.mark_undone(&session.run.name)).await
     {
-        tracing::warn!(error = error.message(), "the history does not say that the run is undone");
+        tracing::warn!(
+            error = error.message(),
+            "the stack was rolled back, but its history could not be updated to show that; \
+            nothing has to be done"
+        );
     }
 
     if closed.gone {

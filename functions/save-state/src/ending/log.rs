@@ -19,7 +19,11 @@ pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summarie
         && is_complete(summaries)
         && let Err(error) = invocation.state.log_completion(&run.name).await
     {
-        tracing::warn!(error = error.message(), "the log does not say that the run is complete");
+        tracing::warn!(
+            error = error.message(),
+            "the deploy finished, but could not be marked as complete in the history; check the \
+            plan of the next rollback"
+        );
     }
 }
 
@@ -37,7 +41,11 @@ pub(crate) async fn note_confirmation(
 
     let summary = DeploySummary::unchanged(config);
     if let Err(error) = invocation.state.log_confirmation(&config.run.name, &summary).await {
-        tracing::warn!(error = error.message(), "the log does not say that the run has changed nothing");
+        tracing::warn!(
+            error = error.message(),
+            "this deploy changed nothing, and could not be added to the history; check the plan \
+            of the next rollback"
+        );
     }
 }
 
@@ -56,7 +64,11 @@ pub(crate) async fn with_way_back(
     }
 
     let found = read_attempts(invocation, run).await.unwrap_or_else(|unread| {
-        tracing::warn!(error = unread.message(), "the log of deploys could not be read");
+        tracing::warn!(
+            error = unread.message(),
+            "the history of deploys could not be read, so the error does not mention \
+            earlier unfinished deploys"
+        );
         FoundInLog::default()
     });
 

@@ -43,12 +43,18 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
         return Err(Error::new(
             Code::InvalidInput,
             format!("`{execution}` is not an execution of cdkd in this account"),
+        )
+        .hint(
+            "give the ARN of an execution of `cdkd-deploy` or `cdkd-destroy` as `execution` in the payload",
         ));
     };
     let Some(ended) = wait_for_end(invocation, execution).await? else {
         return Err(Error::new(
             Code::ServiceUnavailable,
-            format!("`{execution}` is still running, according to Step Functions"),
+            format!(
+                "cdkd cannot send the notification about the end of `{execution}` yet, because Step Functions says that \
+                it is still running"
+            ),
         ));
     };
     if ended.needs_attention() {

@@ -18,7 +18,11 @@ use crate::each;
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     match forget_responses(invocation, run, keys).await {
         Err(error) if error.kind() != Kind::Retryable => {
-            tracing::warn!(error = error.message(), "the responses of handlers could not be deleted");
+            tracing::warn!(
+                error = error.message(),
+                "the responses of custom resources could not be deleted from S3; they expire, so \
+                nothing has to be done"
+            );
             Ok(())
         }
         outcome => outcome,

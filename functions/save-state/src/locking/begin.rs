@@ -202,7 +202,10 @@ async fn begin_destroy(
             return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
         }
         Attempt::SelectsAgain => {
-            return Err(Error::new(Code::InternalError, "a destroy has just selected its stacks"));
+            return Err(Error::new(
+                Code::InternalError,
+                "cdkd tried to select the stacks of this destroy a second time",
+            ));
         }
     };
 

@@ -135,7 +135,9 @@ async fn find_all(
     for (name, error) in missing {
         // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
-            gone.push(format!("stack `{name}` is no longer in the state: an earlier run removed it"));
+            gone.push(format!(
+                "stack `{name}` is no longer in the state, so it is skipped: an earlier run removed it"
+            ));
         } else {
             errors.push(error);
         }
@@ -167,8 +169,11 @@ async fn find(
     asked: Option<&Region>,
 ) -> Result<RecordKey> {
     if let Some(parent) = name.parent() {
-        return Err(Error::new(Code::InvalidInput, format!("`{name}` is a nested stack of `{parent}`"))
-            .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
+        return Err(Error::new(
+            Code::InvalidInput,
+            format!("`{name}` is a nested stack of `{parent}`, and cannot be destroyed alone"),
+        )
+        .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
     }
 
     let of_name = estate.records.iter().filter(|(key, _)| key.stack == *name);
@@ -212,7 +217,7 @@ async fn find(
                 Code::AmbiguousStack,
                 format!("stack `{name}` is deployed in {}", names.join(" and ")),
             )
-            .hint("specify the region")
+            .hint("specify the region with `--region`")
             .detail("regions", names))
         }
     }
@@ -231,7 +236,7 @@ fn not_found(estate: &Estate, name: &StackName, region: Option<&Region>) -> Erro
     let place = region.map_or_else(String::new, |region| format!(" in {region}"));
     let error = Error::new(Code::StackNotFound, format!("cdkd manages no stack `{name}`{place}"));
     if let Some((elsewhere, _)) = estate.records.iter().find(|(key, _)| key.stack == *name) {
-        return error.hint(format!("it is deployed in {}", elsewhere.region));
+        return error.hint(format!("it is deployed in {0}: add `--region {0}`", elsewhere.region));
     }
     let names = estate.records.iter().map(|(key, _)| key.stack.as_str());
     error.hint(format!("{} lists the deployed stacks", NextCommand::status())).suggest(name.as_str(), names)

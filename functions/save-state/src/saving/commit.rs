@@ -166,7 +166,11 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         let (stack, deleted) =
             futures::join!(documents.write_of(&stack, &ended), revisions.delete(&obsolete));
         if let Err(error) = deleted {
-            tracing::warn!(error = error.message(), "earlier revisions stay until the next deploy");
+            tracing::warn!(
+                error = error.message(),
+                "old templates of the stack could not be deleted from the state bucket; the next \
+                deploy deletes them"
+            );
         }
         Ok((ended, stack?))
     });

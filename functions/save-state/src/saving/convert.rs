@@ -53,7 +53,7 @@ async fn write(invocation: &Invocation, root: &RecordKey) -> Result<()> {
         let condition = etag.map_or(Condition::Absent, Condition::Matches);
         let written = invocation.aws.store.put(&settings.state_bucket, &place, record.to_bytes(), condition);
         if !matches!(written.await?, Written::Yes(_)) {
-            let message = format!("the state record of {key} changed during the adoption");
+            let message = format!("something else changed the state of {key} during the adoption");
             return Err(Error::new(Code::StateConflict, message).hint("start the adoption again"));
         }
     }

@@ -62,16 +62,19 @@ async fn find(invocation: &Invocation, name: &StackName, asked: Option<Region>) 
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
         [] => {
             let place = asked.map(|region| format!(" in {region}")).unwrap_or_default();
-            let message = format!("cdkd has neither a state record nor a history of a stack `{name}`{place}");
+            let message =
+                format!("there is no state to restore, because cdkd knows no stack `{name}`{place}");
             Err(Error::new(Code::StackNotFound, message).hint(format!(
-                "{} lists the stacks whose state records are lost; a destroyed stack cannot be restored",
+                "check the name: {} lists the stacks whose state is lost; a destroyed stack cannot be restored",
                 NextCommand::status()
             )))
         }
         several => {
             let names: Vec<&str> = several.iter().map(Region::as_str).collect();
             let message = format!("stack `{name}` exists in {}", names.join(" and "));
-            Err(Error::new(Code::AmbiguousStack, message).hint("specify the region").detail("regions", names))
+            Err(Error::new(Code::AmbiguousStack, message)
+                .hint("specify the region with `--region`")
+                .detail("regions", names))
         }
     }
 }

@@ -51,7 +51,7 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
                 stack = %key,
                 resource = %resource.address,
                 request = resource.request_token,
-                "AWS could not finish a resource after its run had ended; deploy the stack again to replace it"
+                "a resource failed to stabilize after its deploy had ended; deploy the stack again to replace it"
             );
         }
         matches!(stabilization_of, Stabilization::No | Stabilization::Unknown)

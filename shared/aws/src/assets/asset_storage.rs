@@ -68,10 +68,10 @@ impl AssetStorage {
         }
         Err(Error::new(
             Code::StateConflict,
-            format!("another run set up different asset storage for {region} at the same time"),
+            format!("another bootstrap set up different asset storage for {region} at the same time"),
         )
         .hint(format!(
-            "run {}, which finds the existing storage",
+            "to use the storage that now exists, run {}",
             NextCommand::bootstrap(Some(region.as_str()))
         )))
     }

@@ -74,7 +74,10 @@ impl ImageBuilder {
         let target = format!("CodeBuild_20161006.{operation}");
         let response = http::json(&self.config, &self.region, "codebuild", &target, input).await;
         response.map_err(|failure| {
-            failure.into_error(&format!("ask the image builder `{}` for {operation}", self.project))
+            failure.into_error(&format!(
+                "call {operation} for the CodeBuild project `{}`, which builds container images",
+                self.project
+            ))
         })
     }
 

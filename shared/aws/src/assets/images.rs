@@ -195,7 +195,7 @@ impl ImageRegistry {
     async fn access(&self) -> Result<(String, String)> {
         let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
             Refusal::Other(
-                Failure::of(&error).into_error(&format!("log in to the registry of {}", self.region)),
+                Failure::of(&error).into_error(&format!("log in to the ECR registry of {}", self.region)),
             )
         })?;
         let token = response.authorization_data().iter().find_map(|data| data.authorization_token());
@@ -276,8 +276,10 @@ impl StoredLayer<'_> {
             http::send(&self.registry.config, None, request, |_| ErrorMetadata::builder().build()).await;
         response.map(|response| response.body).map_err(|failure| {
             let region = &self.registry.region;
-            let message =
-                format!("could not read a layer from the registry of {region}: {}", failure.message);
+            let message = format!(
+                "could not read an image layer from the ECR registry of {region}: {}",
+                failure.message
+            );
             Refusal::Other(Error::new(Code::ServiceUnavailable, message))
         })
     }
@@ -373,7 +375,8 @@ impl LayerUpload<'_> {
         match self.on_its_way.take() {
             None => Ok(()),
             Some(part) => part.await.unwrap_or_else(|error| {
-                let message = format!("a part of a layer was lost: {error}");
+                let message =
+                    format!("the upload of a part of an image layer to ECR stopped unexpectedly: {error}");
                 Err(Refusal::Other(Error::new(Code::InternalError, message)))
             }),
         }

@@ -86,12 +86,18 @@ impl<'a> Repository<'a> {
     pub async fn ensure(&self, force: bool) -> Result<bool> {
         let encryption = EncryptionConfiguration::builder().encryption_type(EncryptionType::Aes256).build();
         let encryption = encryption.map_err(|error| {
-            Error::new(Code::InternalError, format!("ECR does not accept the encryption setting: {error}"))
+            Error::new(
+                Code::InternalError,
+                format!("cdkd could not build the encryption setting for its ECR repository: {error}"),
+            )
         })?;
         let (key, value) = MADE_BY;
         let tag = Tag::builder().key(key).value(value).build();
         let tag = tag.map_err(|error| {
-            Error::new(Code::InternalError, format!("ECR does not accept a tag: {error}"))
+            Error::new(
+                Code::InternalError,
+                format!("cdkd could not build the tag for its ECR repository: {error}"),
+            )
         })?;
         if !self.exists().await? {
             let made = self
@@ -226,7 +232,10 @@ impl<'a> Repository<'a> {
             None => Ok(()),
             Some(digest) => Err(Error::new(
                 Code::ServiceUnavailable,
-                format!("the repository `{}` did not return the image index `{digest}`", self.name),
+                format!(
+                    "the ECR repository `{}` did not return the multi-platform image `{digest}`",
+                    self.name
+                ),
             )),
         }
     }

@@ -43,13 +43,13 @@ pub(crate) async fn describe(
             form.append_pair("NextToken", &token);
         }
         let response = cdkd_http::form(&config, region, "ec2", form.finish()).await;
-        let response =
-            response.map_err(|failure| failure.into_error(&format!("ask EC2 for {action} in {region}")))?;
+        let response = response
+            .map_err(|failure| failure.into_error(&format!("call the EC2 action {action} in {region}")))?;
         found.extend(elements(&response.body, path).map_err(|error| unreadable(&error))?);
         let root = elements(&response.body, &[]).map_err(|error| unreadable(&error))?.pop();
         match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
             None => return Ok(found),
-            Some(next) if next == token => return Err(unreadable(&"the same page again")),
+            Some(next) if next == token => return Err(unreadable(&"EC2 returned the same page twice")),
             Some(next) => token = next,
         }
     }

@@ -70,7 +70,9 @@ impl Executions {
         let input = json!({ "taskToken": token, "output": output.to_string() });
         match cdkd_http::json(&config, region, "states", "AWSStepFunctions.SendTaskSuccess", &input).await {
             Err(failure) if !["TaskTimedOut", "TaskDoesNotExist"].contains(&failure.code.as_str()) => {
-                Err(failure.into_error("start a stack that waits for other stacks"))
+                Err(failure.into_error(
+                    "tell Step Functions to continue with a stack whose dependencies have finished",
+                ))
             }
             _ => Ok(()),
         }

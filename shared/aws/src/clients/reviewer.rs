@@ -20,10 +20,12 @@ pub async fn ask(invocation: &Invocation, function: &str, event: &Value) -> Resu
     let config = clients::retrying(&invocation.aws.config, &region);
     let sent =
         system::timeout(TIME_LIMIT, cdkd_http::lambda::invoke(&config, &region, function, event)).await;
-    let response = sent.map_err(|_| format!("it did not respond within {} seconds", TIME_LIMIT.as_secs()))?;
-    let response = response.map_err(|failure| failure.into_error("invoke it").message().to_owned())?;
+    let response =
+        sent.map_err(|_| format!("`{function}` did not respond within {} seconds", TIME_LIMIT.as_secs()))?;
+    let response = response
+        .map_err(|failure| failure.into_error(&format!("invoke `{function}`")).message().to_owned())?;
     if response.headers.contains_key("x-amz-function-error") {
-        return Err("it failed; see its CloudWatch logs".to_owned());
+        return Err(format!("`{function}` failed; see its CloudWatch logs"));
     }
     Ok(response.json().unwrap_or_default())
 }

@@ -10,9 +10,11 @@ use crate::{Invocation, clients};
 /// Publishes a notice. Receivers of emails get plain text, and all others the document for chat tools.
 pub async fn publish(invocation: &Invocation, topic: &str, notice: &Notice) -> Result<()> {
     let region = region_of(topic).ok_or_else(|| {
-        Error::new(Code::InvalidInput, format!("`{topic}` is not the ARN of a topic")).hint(
-            "correct `notificationArns` of the stack, or the parameter `NoticeTopic` of the installation",
+        Error::new(
+            Code::InvalidInput,
+            format!("no notification was sent to `{topic}`, which is not the ARN of an SNS topic"),
         )
+        .hint("correct `notificationArns` of the stack, or the parameter `NoticeTopic` of the installation")
     })?;
     let region = region.parse()?;
     let message = json!({ "default": notice.chat.to_string(), "email": notice.text, "sms": notice.title });

@@ -66,24 +66,33 @@ impl CaughtError {
         if inner["code"].is_string() {
             return Error::from_cause(&inner);
         }
-        Error::new(Code::InternalError, format!("a step of the run failed with {}", self.error))
-            .hint("completed changes are saved in the state: start the run again. See the CloudWatch logs of the function for details")
+        Error::new(Code::InternalError, format!("a step of cdkd's state machine failed with {}", self.error))
+            .hint("completed changes are saved in the state: start the run again. If it fails again, open the execution in the Step \
+                Functions console, which links the failed step to its logs")
             .detail("error", self.error.as_str())
     }
 }
 
 /// Parses the payload of a function. Fails with `InvalidInput`.
 pub fn parse_payload<T: DeserializeOwned>(payload: Value, function: &str) -> Result<T> {
-    serde_json::from_value(payload)
-        .map_err(|error| Error::new(Code::InvalidInput, format!("the payload of {function}: {error}")))
+    serde_json::from_value(payload).map_err(|error| {
+        Error::new(Code::InvalidInput, format!("the payload of {function} is not valid: {error}"))
+    })
 }
 
 /// Converts the response of a function to JSON.
 ///
 /// Never fails in practice, because every response can be written as JSON.
 pub fn respond(response: &impl Serialize) -> Result<Value> {
-    serde_json::to_value(response)
-        .map_err(|error| Error::new(Code::InternalError, format!("a response is not JSON: {error}")))
+    serde_json::to_value(response).map_err(|error| {
+        Error::new(
+            Code::InternalError,
+            format!(
+                "a Lambda function of cdkd could not write its \
+            response as JSON: {error}"
+            ),
+        )
+    })
 }
 
 /// Runs a function until Lambda ends the process.

@@ -108,7 +108,7 @@ impl CloudControl {
     pub async fn status(&self, request_token: &str) -> ProviderResult<Progress> {
         match self.once.get_resource_request_status().request_token(request_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
-            Err(error) => Err(refused(&Failure::of(&error), "check the status of a request")),
+            Err(error) => Err(refused(&Failure::of(&error), "check the status of a Cloud Control request")),
         }
     }
 
@@ -137,7 +137,9 @@ impl CloudControl {
             .send();
         let mut newest: Option<(Timestamp, ProgressEvent)> = None;
         while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| refused(&Failure::of(&error), "list the requests to delete"))?;
+            let page = page.map_err(|error| {
+                refused(&Failure::of(&error), "list the delete requests of Cloud Control")
+            })?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
                 let at = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
                 let is_same = |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
@@ -225,8 +227,8 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
 /// Parses the model of a resource. The error says in words what is wrong with it.
 fn model(text: &str) -> Result<Value, String> {
     json::read(text.as_bytes()).map_err(|fault| match fault {
-        Fault::TooDeep => json::too_deep("its model"),
-        Fault::NotJson { .. } => "its model is not JSON".to_owned(),
+        Fault::TooDeep => json::too_deep("the response of Cloud Control"),
+        Fault::NotJson { .. } => "the response of Cloud Control is not JSON".to_owned(),
     })
 }
 

@@ -95,17 +95,23 @@ struct HandlerResponse {
 /// Parses the response of a handler. The error says in words what is wrong with it.
 fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, String> {
     if body.len() > LIMIT {
-        return Err(format!("the response has more than {LIMIT} bytes, which is the limit"));
+        return Err(format!(
+            "the custom resource's response has more than {LIMIT} bytes, which is the limit"
+        ));
     }
     let mut document = json::read(body).map_err(|fault| match fault {
-        Fault::TooDeep => json::too_deep("the response"),
-        Fault::NotJson { .. } => "the response is not a JSON document".to_owned(),
+        Fault::TooDeep => json::too_deep("the custom resource's response"),
+        Fault::NotJson { .. } => "the custom resource's response is not a JSON document".to_owned(),
     })?;
     let text = |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
     let fault = match document["Status"].as_str() {
         Some("SUCCESS") => None,
-        Some("FAILED") => Some(text("Reason").unwrap_or_else(|| "it failed without a reason".to_owned())),
-        _ => return Err("the response has no `Status` of SUCCESS or FAILED".to_owned()),
+        Some("FAILED") => Some(text("Reason").unwrap_or_else(|| {
+            "the custom resource responded with FAILED, without a \
+            `Reason`"
+                .to_owned()
+        })),
+        _ => return Err("the custom resource's response has no `Status` of SUCCESS or FAILED".to_owned()),
     };
     let physical_id = text("PhysicalResourceId");
     let no_echo = document["NoEcho"] == true || document["NoEcho"] == "true";
@@ -114,15 +120,15 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
         Value::Object(data) => data,
         mut other => {
             wipe(&mut other);
-            return Err("the `Data` of the response is not an object".to_owned());
+            return Err("the `Data` of the custom resource's response is not an object".to_owned());
         }
     };
     if fault.is_none() && operation == Operation::Create && physical_id.is_none() {
-        return Err("the response has no `PhysicalResourceId`".to_owned());
+        return Err("the custom resource's response has no `PhysicalResourceId`".to_owned());
     }
     if physical_id.as_ref().is_some_and(|id| id.chars().count() > LONGEST_ID) {
         return Err(format!(
-            "the `PhysicalResourceId` of the response has more than {LONGEST_ID} characters"
+            "the `PhysicalResourceId` of the custom resource's response has more than {LONGEST_ID} characters"
         ));
     }
     Ok(HandlerResponse { fault, physical_id: physical_id.map(Into::into), no_echo, data })
@@ -225,8 +231,8 @@ impl<'i> Handlers<'i> {
         let ticket = Ticket::parse(request_token).ok_or_else(|| {
             Error::new(
                 Code::InvalidState,
-                format!("`{request_token}` does not identify a response of a handler"),
-            )
+                format!("the saved progress of a custom resource is damaged: `{request_token}` does not say where its response is"),
+).hint("deploy again; if the error stays, report it as a bug of cdkd")
         })?;
         self.read_handler_response(&ticket).await
     }
@@ -329,7 +335,7 @@ async fn response_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> R
     let signed = client.put_object().bucket(bucket).key(key).presigned(expires).await;
     signed
         .map(|request| request.uri().to_owned())
-        .map_err(|error| Failure::of(&error).into_error("presign the response URL for a handler"))
+        .map_err(|error| Failure::of(&error).into_error("presign the `ResponseURL` for a custom resource"))
 }
 
 /// Returns the id of a request in the form that CloudFormation uses. Some handlers make names of it that may not be longer.

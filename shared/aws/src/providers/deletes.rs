@@ -92,9 +92,9 @@ impl ServiceApis {
                 },
                 None => Status::Success,
             },
-            State::Other(state) if settings::now().since(since) > DELETE_START_TIMEOUT => {
-                failed(format!("it was not deleted; its status is `{state}`"))
-            }
+            State::Other(state) if settings::now().since(since) > DELETE_START_TIMEOUT => failed(format!(
+                "AWS accepted the delete request, but the resource was not deleted; its status is `{state}`"
+            )),
             State::UnderWay | State::Other(_) => Status::InProgress,
         };
         let progress = under_way(&type_name.into(), snapshot, &identifier.into());

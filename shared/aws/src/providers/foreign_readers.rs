@@ -113,7 +113,7 @@ impl CloudFormation {
             account: &self.settings.account,
             key: key.map_err(|error| error.message().to_owned())?,
             // The error of the parser may quote the template.
-            template: parsed(text).map_err(|_| "it has an unknown form")?,
+            template: parsed(text).map_err(|_| "cdkd cannot parse it")?,
             parameters: stack.parameters().iter().filter_map(visible).collect(),
         };
         Ok(reader.reads())

@@ -116,7 +116,11 @@ impl MacroRunner<'_> {
             if !processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
                 && let Err(error) = stack.delete().await
             {
-                tracing::warn!(error = error.message(), "an empty stack is left to the sweep");
+                tracing::warn!(
+                    error = error.message(),
+                    "the empty CloudFormation stack that ran the macros could not be deleted; \
+                    cdkd deletes it later"
+                );
             }
             let (template, stack_id) = processed?;
             match form {

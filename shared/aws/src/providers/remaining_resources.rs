@@ -121,7 +121,7 @@ impl RemainingResource<'_> {
         loop {
             let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
             else {
-                return self.refuse(404, "NotFound", "CloudFormation does not have it any more");
+                return self.refuse(404, "NotFound", "the resource is no longer in that stack");
             };
             if found.remains.is_written_by(logical_id, call) {
                 return Ok(());
@@ -162,7 +162,7 @@ impl RemainingResource<'_> {
             return self.refuse(
                 400,
                 "MadeByMacro",
-                "a Lambda function that belongs to the resource would be deleted",
+                "the resource cannot be retained, because CloudFormation would delete a Lambda function that a transform created for it",
             );
         }
         self.take_out("Retain").await?;
@@ -274,7 +274,8 @@ impl RemainingResource<'_> {
             |found: &Found| proxy::is_proxy(&found.template) && proxy::owner(&found.template) == Some(prefix);
         match self.wait().await? {
             Some(found) if !is_own(&found) => {
-                let message = "the CloudFormation stack still has other resources; finish the stack's adoption or release first";
+                let message =
+                    "an adoption or release of the stack is unfinished; run that command again first";
                 self.refuse(400, "DeployedByCloudFormation", message)
             }
             Some(found) if found.has_failed_rollback() => self.continue_rollback().await,
@@ -294,7 +295,8 @@ impl RemainingResource<'_> {
         let stack = self.address.stack;
         let region = &self.stacks.key.region;
         let message = format!(
-            "CloudFormation cannot roll back the last update; if the cause in the events of the stack cannot be corrected, run \
+            "CloudFormation cannot roll back the last update. Correct the cause that the stack's events show, and deploy again; to \
+             skip the failing resource instead, run \
              `aws cloudformation continue-update-rollback --stack-name {stack} --region {region} --resources-to-skip LOGICAL_ID`"
         );
         self.refuse(400, "InvalidRequest", &message)

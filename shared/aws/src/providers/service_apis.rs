@@ -83,7 +83,8 @@ impl ServiceApis {
     pub fn check_may_change(&self, type_name: &ResourceType) -> ProviderResult<()> {
         let Some(role) = &self.closed_role else { return Ok(()) };
         let message = format!(
-            "Cloud Control cannot make this change, and the stack's role {role} does not trust the role of `cdkd-provision`"
+            "cdkd has to assume the stack's role {role} for this change, but that role does not trust the role of `cdkd-provision`; \
+             add the role of that Lambda function to the trust policy"
         );
         let failure = Failure::new(403, "RoleNotAssumable", message);
         Err(refused(&failure, &format!("change a resource of type {type_name}")))

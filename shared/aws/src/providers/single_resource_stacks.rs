@@ -177,7 +177,9 @@ impl SingleResourceStacks<'_> {
         let name = &single_resource_stack::known_name(type_name, desired)
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
 
-        let doing = format!("import a resource of type {type_name}");
+        let doing = format!(
+            "import a resource of type {type_name} into CloudFormation, through which cdkd changes it"
+        );
         let fail = |status: u16, message: String| {
             Err(refused(&Failure::new(status, "CannotImport", message), &doing))
         };
@@ -188,7 +190,13 @@ impl SingleResourceStacks<'_> {
             match found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
                 "DELETE_COMPLETE" => {
                     let Some(resource) = import_of(logical_id, state) else {
-                        return fail(400, format!("the identifier of `{logical_id}` is not known"));
+                        return fail(
+                            400,
+                            format!(
+                                "cdkd changes this type through CloudFormation, and the identifier of `{logical_id}` \
+                            is not known; replace the resource with `--recreate`"
+                            ),
+                        );
                     };
                     // The import may write its template to the resource.
                     if let Some(property) = properties_with_stand_ins(state, desired).first() {
@@ -243,21 +251,30 @@ impl SingleResourceStacks<'_> {
         // The URL is signed for a request without a content type.
         let request = Request { body: signal.to_string(), ..Request::new("PUT", url) };
         if let Err(failure) = http::send(&self.invocation.aws.config, None, request, http::json_error).await {
-            tracing::warn!(error = failure.message, "a wait condition could not be ended");
+            tracing::warn!(
+                error = failure.message,
+                "a wait condition could not be signalled to stop, so it waits until its timeout"
+            );
         }
     }
 
     /// Deletes a stack without a resource. If that fails, nothing is lost but the name of the stack.
     async fn remove_stack(&self, name: &str) {
         if let Err(failure) = self.driver(name).delete().await {
-            tracing::warn!(name, error = failure.message, "an empty stack could not be deleted");
+            tracing::warn!(
+                name,
+                error = failure.message,
+                "an empty CloudFormation stack that cdkd created could not be deleted; you \
+                can delete it yourself"
+            );
         }
     }
 
     /// Deletes a stack and leaves its resource in AWS. Otherwise whoever deletes the stack later would delete the resource. Returns
     /// `false` if the next invocation has to go on.
     pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
-        let doing = format!("retain the resource of the stack `{stack}`");
+        let doing =
+            format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
         let has_time = || !self.invocation.left(self.margin).is_zero();
         let mut is_updated = false;
 
@@ -279,8 +296,7 @@ impl SingleResourceStacks<'_> {
             let template: Value =
                 serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
             if find_resource_with_macro(&template).is_some() {
-                let message =
-                    "a Lambda function that belongs to the resource would be deleted with the stack";
+                let message = "a Lambda function that a transform created for the resource would be deleted with the stack";
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
             let sent = if is_retained(&template) && status != "DELETE_FAILED" {

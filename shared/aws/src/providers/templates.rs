@@ -75,11 +75,15 @@ async fn read(invocation: &Invocation, url: &TemplateUrl, region: Region) -> Res
             return error;
         }
         error.with_code(Code::InvalidTemplate).hint(
-            "check the URL, and that the bucket allows the role of `cdkd-read-assembly` to read the template",
+            "check the URL, and that the bucket allows the role of the Lambda function `cdkd-read-assembly` to read the template",
         )
     })?;
     if object.content_length.is_some_and(|length| length > LONGEST) {
-        return Err(Error::new(Code::InvalidTemplate, format!("the template `{url}` is longer than 1 MB")));
+        return Err(Error::new(Code::InvalidTemplate, format!("the template `{url}` is longer than 1 MB"))
+            .hint(
+                "split the template \
+            into several nested stacks; CloudFormation has the same limit",
+            ));
     }
     let body = object.body.collect().await;
     let body = body.map_err(|_| {

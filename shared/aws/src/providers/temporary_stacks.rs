@@ -114,7 +114,7 @@ impl StackUpdate<'_> {
 
     fn outcome<T>(&self, response: Result<T, Failure>, verb: &str) -> ProviderResult<T> {
         response.map_err(|failure| {
-            refused(&failure, &format!("{verb} the temporary stack `{}`", self.stack.name))
+            refused(&failure, &format!("{verb} the temporary CloudFormation stack `{}`", self.stack.name))
         })
     }
 }

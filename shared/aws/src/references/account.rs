@@ -172,7 +172,15 @@ impl<'a> AccountResources<'a> {
         let element = match attribute {
             "VpcId" => "vpcId",
             "AvailabilityZone" => "availabilityZone",
-            other => return Err(Error::new(Code::InternalError, format!("no attribute `{other}` is known"))),
+            other => {
+                return Err(Error::new(
+                    Code::InternalError,
+                    format!(
+                        "cdkd cannot look up the attribute `{other}` for a \
+                rule of the template"
+                    ),
+                ));
+            }
         };
         self.described(&Listing { value: element, ..*listing }, &filters).await
     }
@@ -211,7 +219,7 @@ impl<'a> AccountResources<'a> {
         let client = ParameterStore::new(self.config, self.region);
         let found = client.list("DescribeParameters", serde_json::json!({ "MaxResults": 50 })).await;
         let found = found.map_err(|failure| {
-            failure.into_error(&format!("ask for the names of the parameters in {}", self.region))
+            failure.into_error(&format!("list the parameters of Parameter Store in {}", self.region))
         })?;
         let mut names: Vec<_> = found.into_iter().map(|parameter| parameter.name).collect();
         names.sort();
@@ -221,6 +229,12 @@ impl<'a> AccountResources<'a> {
 
 fn listing(type_name: &str) -> Result<&'static Listing> {
     LISTINGS.iter().find(|listing| listing.type_name == type_name).ok_or_else(|| {
-        Error::new(Code::InternalError, format!("resources of type `{type_name}` cannot be listed"))
+        Error::new(
+            Code::InternalError,
+            format!(
+                "cdkd cannot list the resources of type `{type_name}` to check a parameter or \
+            rule of the template"
+            ),
+        )
     })
 }

@@ -128,6 +128,7 @@ impl IndexStore {
             .await;
         changed
             .err()
-            .map(|error| format!("the index of exports was not updated for {root}: {}", error.message()))
+            .map(|error| format!("cdkd's index of exports was not updated for {root}; it repairs itself, so nothing has to be done. \
+                The cause: {}", error.message()))
     }
 }

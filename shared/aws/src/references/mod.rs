@@ -96,7 +96,7 @@ impl EffectHandler for EstateEffects<'_> {
 
 /// Adds to the error for a missing export or output why CloudFormation could not be asked for it (requirement E14).
 fn not_asked(error: Error, why: &str) -> Error {
-    tracing::warn!(why, "CloudFormation was not asked");
+    tracing::warn!(why, "a missing export or output could not be looked up in CloudFormation");
     error.detail("cloudFormation", why)
 }
 

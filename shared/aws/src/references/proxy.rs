@@ -52,9 +52,13 @@ impl ProxyStack<'_> {
 
     fn failed(&self, failure: Failure, verb: &str) -> Error {
         let is_denied = failure.denied();
-        let error = failure.into_error(&format!("{verb} the proxy stack of {}", self.session.key));
+        let error = failure.into_error(&format!(
+            "{verb} the proxy stack of {}, which mirrors its exports and imports in \
+            CloudFormation",
+            self.session.key
+        ));
         if is_denied {
-            error.hint("allow this action for the role `cdkd-exec`; see docs/reference/proxy-stacks.md")
+            error.hint("allow this action for cdkd's execution role `cdkd-exec`, and try again")
         } else {
             error
         }
@@ -68,7 +72,10 @@ impl ProxyStack<'_> {
             StackState::Idle(description) => description,
             StackState::Gone => return Ok(None),
             StackState::Busy => {
-                let message = format!("CloudFormation is still working on the proxy stack of {key}");
+                let message = format!(
+                    "CloudFormation is still working on the proxy stack of {key}, which mirrors its \
+                    exports and imports"
+                );
                 return Err(Error::new(Code::ServiceUnavailable, message));
             }
         };
@@ -119,7 +126,7 @@ impl ProxyStack<'_> {
             proxy::refuse(key, &invocation.cloudformation.importers(key, present.touched_by(&next)).await?)?;
             if was_sent {
                 let message = format!(
-                    "CloudFormation could not change the proxy stack of {key}: {}",
+                    "CloudFormation could not change the proxy stack of {key}, which mirrors its exports and imports: {}",
                     self.reason().await
                 );
                 if is_broken {
@@ -166,7 +173,7 @@ impl ProxyStack<'_> {
     async fn reason(&self) -> String {
         let Session { invocation, key, .. } = self.session;
         let reason = last_failure(&invocation.aws, &key.region, key.stack.as_str(), None).await;
-        reason.unwrap_or_else(|| "it gives no reason".to_owned())
+        reason.unwrap_or_else(|| "CloudFormation gives no reason".to_owned())
     }
 }
 
@@ -179,8 +186,8 @@ fn may_be_repeated(failure: &Failure) -> bool {
 
 fn not_a_proxy(key: &RecordKey) -> Error {
     let message = format!(
-        "CloudFormation already has a stack {key}, and cdkd needs that name for the proxy stack that mirrors the \
-     stack's exports and imports"
+        "CloudFormation already has a stack {key}. cdkd needs that name for a proxy stack: a small CloudFormation stack that mirrors \
+         the exports and imports of your stack"
     );
     Error::new(Code::DeployedByCloudFormation, message).hint(format!(
         "if {} or {} was interrupted, run it again; otherwise rename one of the stacks",

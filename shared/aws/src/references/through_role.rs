@@ -93,11 +93,11 @@ impl Invocation {
             }
             Error::new(
                 Code::AccessDenied,
-                format!("the role {role} cannot be assumed: {}: {}", failure.code, failure.message),
+                format!("the role {role} of an `Fn::GetStackOutput` cannot be assumed: {}: {}", failure.code, failure.message),
             )
             .hint(
-                "let its trust policy allow the role of the function `cdkd-resolve`, and name it in the parameter \
-                 `ReaderRoles` of the installation; `infra/reader-role.yaml` makes such a role",
+                "let that role trust the role of the Lambda function `cdkd-resolve`, and add its ARN to the installation's parameter \
+                 `ReaderRoles`; cdkd's template `infra/reader-role.yaml` creates such a role",
             )
             .detail("role", role.as_str())
         })?;
@@ -113,7 +113,7 @@ impl Invocation {
         let credentials = credentials.ok_or_else(|| {
             Error::new(
                 Code::ServiceUnavailable,
-                format!("the response to assuming {role} does not have the documented form"),
+                format!("the response of STS to assuming {role} does not have the documented form"),
             )
         })?;
         // The last minute is kept for the reads.
@@ -131,13 +131,12 @@ pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error 
             let account = role.account();
             Error::new(
                 Code::AccessDenied,
-                format!("the state record of {} cannot be read with the role {role}: {}", read.source, error.message()),
+                format!("`Fn::GetStackOutput` cannot read the state of {} with the role {role}: {}", read.source, error.message()),
             )
             .hint(format!(
-                "the role needs `s3:GetBucketLocation` on the bucket `cdkd-state-{account}` and `s3:GetObject` on its \
-                 objects `cdkd/*`, `kms:Decrypt` if they are encrypted with a KMS key, and `s3:ListBucket` to recognize a \
-                 stack that does not exist; `infra/reader-role.yaml` grants them. With `cloudformation:DescribeStacks` \
-                 alone, CloudFormation has to have the stack or its proxy stack"
+                "allow the role `s3:GetBucketLocation` and `s3:ListBucket` on the bucket `cdkd-state-{account}`, `s3:GetObject` on \
+                 its objects `cdkd/*`, and `kms:Decrypt` if the bucket has a KMS key; cdkd's template \
+                 `infra/reader-role.yaml` grants them"
             ))
             .detail("role", role.as_str())
             .detail("stack", read.source.stack.as_str())

@@ -107,7 +107,9 @@ impl SecretReader {
                     retry += 1;
                 }
                 written => {
-                    let doing = format!("keep attributes in the secret `{name}`");
+                    let doing = format!(
+                        "store the secret attributes of a resource in the Secrets Manager secret `{name}`"
+                    );
                     return written.map_err(|failure| failure.into_error(&doing));
                 }
             }

@@ -210,6 +210,7 @@ impl SecretReader {
                 Code::SecretNotFound,
                 format!("the secret of `{token}` is binary; only the text of a secret can be used"),
             )
+            .hint("store the value as the `SecretString` of the secret")
             .detail("reference", token));
         };
         let fetched = Rc::new(Fetched { plain: Plaintext::new(plain), version: response.version_id });
@@ -225,14 +226,13 @@ impl SecretReader {
             Error::new(
                 Code::IntrinsicResolutionRefusalError,
                 format!(
-                    "`{attribute}` of the custom resource of type {type_name} is not stored, because it is a secret (`NoEcho`) \
-                     or was masked as one: only an execution in which its handler runs can use it"
+                    "`{attribute}` of the custom resource of type {type_name} is not stored, because cdkd treats it as a secret \
+                     (`NoEcho`). The value is only available in a deploy that creates or updates the custom resource"
                 ),
             )
             .hint(
-                "deploy the custom resource and the stack that uses the value in one execution, with a change that makes \
-                 the handler run, such as a new property. Or let the handler store the value in Secrets Manager and return \
-                 the secret's ARN. Or do not mark the response `NoEcho`",
+                "change a property of the custom resource, and deploy it together with the stack that uses the value. For a lasting \
+                 fix, let the custom resource store the value in Secrets Manager and return the secret's ARN",
             )
             .detail("attribute", attribute.as_str())
         };
@@ -279,9 +279,9 @@ impl SecretReader {
         let plain = plain.ok_or_else(|| {
             Error::new(
                 Code::SecretNotFound,
-                format!("`{identifier}` ({type_name}) does not return its `{attribute}`"),
+                format!("cdkd does not store the secret `{attribute}` of `{identifier}` ({type_name}), and AWS does not return it"),
             )
-            .hint("AWS may return it only once, when the resource is created; replace the resource")
+            .hint("replace the resource with `--recreate` to get a new value; AWS may return the value only when it creates the resource")
             .detail("attribute", attribute.as_str())
         })?;
         Ok(Fetched { plain: Plaintext::new(plain), version: None })
@@ -339,7 +339,10 @@ impl SecretReader {
                     });
                     let found = found.ok_or_else(|| {
                         out.zeroize();
-                        Error::new(Code::InternalError, format!("`{}` was not looked up", secret.token))
+                        Error::new(
+                            Code::InternalError,
+                            format!("cdkd needed the secret `{}` before it had read it", secret.token),
+                        )
                     })?;
                     out.push_str(found.plain.reveal());
                 }
@@ -400,7 +403,12 @@ pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
     found.ok_or_else(|| {
         let lacks = if is_object { "has" } else { "is not a JSON object, so it has" };
         let message = format!("the secret of `{token}` {lacks} no key `{key}`");
-        Error::new(Code::SecretNotFound, message).detail("reference", token)
+        Error::new(Code::SecretNotFound, message)
+            .hint(
+                "add the key to the secret, or correct the key in the \
+            reference",
+            )
+            .detail("reference", token)
     })
 }
 
@@ -422,7 +430,7 @@ pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error 
             Code::SecretNotFound,
             format!("`{token}` cannot be read in {region}: {}", failure.message),
         )
-        .hint("restore the secret, or name another")
+        .hint("if the secret is scheduled for deletion, restore it in Secrets Manager; otherwise correct the reference")
         .detail("reference", token)
         .detail("region", region.as_str()),
         _ => failure.into_error(&format!("read `{token}` in {region}")).detail("reference", token),
@@ -432,7 +440,7 @@ pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error 
 fn unreadable(token: &str) -> Error {
     Error::new(
         Code::ServiceUnavailable,
-        format!("the response for `{token}` does not have the documented form"),
+        format!("the response of AWS for the secret `{token}` does not have the documented form"),
     )
     .detail("reference", token)
 }
@@ -444,9 +452,9 @@ fn not_known(reason: impl std::fmt::Display) -> Error {
 fn masked(secret: &Secret) -> Error {
     Error::new(
         Code::IntrinsicResolutionRefusalError,
-        format!("`{}` stands for a secret whose value cdkd does not store", secret.token),
+        format!("a resource needs the value of a secret, but the state of the stack has only the mask `{}` in its place", secret.token),
     )
-    .hint("store the value in Secrets Manager, and refer to that secret")
+    .hint("store the value in Secrets Manager, and refer to that secret in the app")
 }
 
 fn foreign(secret: &Secret) -> Error {
@@ -458,7 +466,8 @@ fn foreign(secret: &Secret) -> Error {
             secret.token
         ),
     )
-    .hint("output the secret's ARN in that account, and allow this account in the secret's resource policy")
+    .hint("let the stack in that account output the secret's ARN, refer to the secret by that ARN, and allow this account in the \
+        secret's resource policy")
     .detail("reference", secret.token.as_str())
     .detail("account", account)
 }

@@ -108,7 +108,7 @@ impl<'a> Bucket<'a> {
         match self.purpose {
             Purpose::State => format!("the state bucket `{}`", self.name),
             Purpose::Assets => format!("the asset bucket `{}`", self.name),
-            Purpose::Responses => format!("the bucket for responses `{}`", self.name),
+            Purpose::Responses => format!("the bucket for responses of custom resources `{}`", self.name),
         }
     }
 
@@ -211,7 +211,11 @@ impl<'a> Bucket<'a> {
         match result {
             // The bucket works without the rule, so a service control policy must not keep it from being set up.
             Err(error) if error.code() == Code::AccessDenied => {
-                tracing::warn!(error = error.message(), "the state bucket keeps all old versions");
+                tracing::warn!(
+                    error = error.message(),
+                    "cdkd may not set a lifecycle rule on the state bucket, so old versions never \
+                    expire; deploys are not affected"
+                );
                 Ok(())
             }
             result => result,
@@ -220,8 +224,12 @@ impl<'a> Bucket<'a> {
 
     /// Makes this the only lifecycle rule of the bucket, for all objects.
     async fn set_lifecycle(&self, rule: LifecycleRuleBuilder) -> Result<()> {
-        let refused =
-            |error| Error::new(Code::InternalError, format!("S3 does not accept a lifecycle rule: {error}"));
+        let refused = |error| {
+            Error::new(
+                Code::InternalError,
+                format!("cdkd could not build the lifecycle rule for one of its buckets: {error}"),
+            )
+        };
         let rule =
             rule.status(ExpirationStatus::Enabled).filter(LifecycleRuleFilter::builder().prefix("").build());
         let rules = BucketLifecycleConfiguration::builder().rules(rule.build().map_err(refused)?);
@@ -317,13 +325,18 @@ impl<'a> Bucket<'a> {
         match Failure::of(&error) {
             failure if failure.code == "BucketAlreadyOwnedByYou" => Ok(false),
             failure if failure.code == "BucketAlreadyExists" => Err(self.foreign()),
-            failure => Err(self.failed(failure, "make")),
+            failure => Err(self.failed(failure, "create")),
         }
     }
 
     /// Tags the bucket as created by cdkd, because nothing else about it says so.
     async fn tag(&self) -> Result<()> {
-        let refused = |error| Error::new(Code::InternalError, format!("S3 does not accept a tag: {error}"));
+        let refused = |error| {
+            Error::new(
+                Code::InternalError,
+                format!("cdkd could not build the tag for its asset bucket: {error}"),
+            )
+        };
         let (key, value) = MADE_BY;
         let tag = Tag::builder().key(key).value(value).build().map_err(refused)?;
         let tagging = Tagging::builder().tag_set(tag).build().map_err(refused)?;
@@ -347,12 +360,12 @@ impl<'a> Bucket<'a> {
                 "install cdkd with another name for the state bucket (parameter `StateBucket`)".to_owned()
             }
             Purpose::Responses => {
-                "custom resources in this region send their responses to cdkd's runs bucket instead"
+                "nothing has to be done: custom resources in this region respond to a bucket in the region of the installation instead"
                     .to_owned()
             }
             Purpose::Assets => format!(
-                "nothing was written there. If the bucket is yours, allow cdkd `s3:ListBucket` on it. Otherwise choose another name with {}; \
-                 if the region already has asset storage, run {} first",
+                "choose another name with {}, after {} if the region already has asset storage. If the bucket is yours after all, \
+                 allow cdkd `s3:ListBucket` on it",
                 NextCommand::bootstrap_with_bucket(self.region.as_str(), "NAME"),
                 NextCommand::destroy_bootstrap(self.region.as_str())
             ),
@@ -367,13 +380,16 @@ impl<'a> Bucket<'a> {
             Code::BucketUnavailable,
             format!("{} is in another region than {}", self.title(), self.region),
         )
-        .hint("choose another name; Lambda needs its code in a bucket of the same region")
+        .hint("choose another name for the bucket; Lambda needs its code in a bucket of the same region")
         .detail("bucket", self.name)
     }
 
     async fn encrypt(&self) -> Result<()> {
         let refused = |error| {
-            Error::new(Code::InternalError, format!("S3 does not accept the encryption setting: {error}"))
+            Error::new(
+                Code::InternalError,
+                format!("cdkd could not build the encryption setting for one of its buckets: {error}"),
+            )
         };
         let default = ServerSideEncryptionByDefault::builder()
             .sse_algorithm(self.key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms))
@@ -510,7 +526,10 @@ impl<'a> Bucket<'a> {
             }
             let delete = Delete::builder().set_objects(Some(objects)).quiet(true).build();
             let delete = delete.map_err(|error| {
-                Error::new(Code::InternalError, format!("S3 does not accept the delete request: {error}"))
+                Error::new(
+                    Code::InternalError,
+                    format!("cdkd could not build the request that empties one of its buckets: {error}"),
+                )
             })?;
             let request = self.s3.delete_objects().bucket(self.name).expected_bucket_owner(self.account);
             let response = self.check(request.delete(delete).send().await, "empty")?;
@@ -520,7 +539,7 @@ impl<'a> Bucket<'a> {
                 return Err(Error::new(
                     Code::ProvisioningFailed,
                     format!("`{key}` of {} could not be deleted: {said}", self.title()),
-                )
+).hint("remove what protects the object, such as a bucket policy or an object lock, and run the command again")
                 .detail("bucket", self.name)
                 .detail("awsCode", error.code.unwrap_or_default()));
             }

@@ -23,8 +23,11 @@ impl StateBucket {
     /// Reads the summary of a run that the log has shown.
     pub async fn summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.place).await? else {
-            let message = format!("the run `{}` was just removed from the history", run.name);
-            return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
+            let message = format!(
+                "the run `{}` was removed from the history of deploys while cdkd was reading it",
+                run.name
+            );
+            return Err(Error::new(Code::PlanOutdated, message).hint("run the command again"));
         };
         DeploySummary::read(run, &object.body)
     }

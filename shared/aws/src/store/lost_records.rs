@@ -147,7 +147,7 @@ impl<'a> LostRecords<'a> {
             return Ok(());
         }
 
-        let message = format!("the state record of {} changed while it was being restored", lost.key);
+        let message = format!("something else changed the state of {} while it was being restored", lost.key);
         Err(Error::new(Code::StateConflict, message).hint("run the command again"))
     }
 
@@ -230,7 +230,7 @@ impl<'a> LostRecords<'a> {
 
         let current_version = if current.is_some() { versions.next() } else { None };
         if current_version.as_ref().is_some_and(Option::is_none) {
-            let message = format!("the state record of {key} was replaced while it was being read");
+            let message = format!("the state of {key} was replaced while it was being read");
             return Err(Error::new(Code::ServiceUnavailable, message).hint("try it again"));
         }
 

@@ -133,7 +133,7 @@ async fn wait_for_hidden(bucket: &str, key: &str, tries: u32) -> Result<()> {
     if tries >= HIDDEN_TRIES {
         return Err(Error::new(
             Code::ServiceUnavailable,
-            format!("S3 lists `{key}` of bucket `{bucket}`, but does not find it"),
+            format!("S3 lists `{key}` of bucket `{bucket}`, but does not find it when cdkd reads it"),
         )
         .hint(
             "this may happen for 15 minutes after versioning was enabled for the bucket; try again after that",
@@ -396,9 +396,9 @@ impl Store {
         }
         Err(Error::new(
             Code::StateConflict,
-            format!("`{key}` could not be updated, because other runs keep writing to it"),
+            format!("`{key}` in the bucket `{bucket}` could not be updated, because other deploys keep writing to it"),
         )
-        .hint("cdkd derives it from other files, and repairs it with the next write"))
+        .hint("try again if your command failed; cdkd repairs this file itself with the next write"))
     }
 
     /// Deletes an object if it still has this `ETag`. Returns `false` if it has another one. If the object is
@@ -547,7 +547,8 @@ impl Store {
         match request!(self.delete_all(bucket, doomed)).await {
             Ok(None) => Ok(()),
             Ok(Some((key, why))) => {
-                Err(Error::new(Code::AccessDenied, format!("could not delete a version of `{key}`: {why}")))
+                Err(Error::new(Code::AccessDenied, format!("could not delete a version of `{key}` in the bucket `{bucket}`: {why}"))
+.hint("remove what denies `s3:DeleteObjectVersion` to cdkd, such as a bucket policy or an object lock, and try again"))
             }
             Err(failure) => Err(bucket_error(failure, &format!("delete versions of `{prefix}`"), bucket)),
         }
@@ -573,7 +574,8 @@ fn bucket_error(failure: Failure, doing: &str, bucket: &str) -> Error {
     }
     if failure.status == Some(403) {
         return Error::new(Code::BucketUnavailable, format!("could not {doing}: S3 denied access"))
-            .hint("the bucket may belong to another account, or the function's role lacks the permission")
+            .hint(format!("check that the bucket `{bucket}` belongs to this account, and that its policy and its KMS key \
+                allow cdkd's IAM roles"))
             .detail("bucket", bucket);
     }
     failure.into_error(doing)

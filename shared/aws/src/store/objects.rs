@@ -263,7 +263,7 @@ impl Parts {
                 bucket = self.bucket,
                 key = self.key,
                 code = failure.code,
-                "parts of an aborted upload still exist"
+                "a failed multipart upload could not be aborted, so its parts stay in S3; the deploy is not affected by them"
             );
         }
     }

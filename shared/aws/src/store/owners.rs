@@ -128,6 +128,7 @@ fn is_to_be_deleted(pending: &ResourceState) -> bool {
 
 fn belongs(wanted: &Wanted, owner: &str, hint: &str) -> Error {
     let Wanted { address: logical_id, physical_id, .. } = wanted;
-    let message = format!("`{physical_id}` cannot become `{logical_id}`, because it belongs to {owner}");
+    let message =
+        format!("`{physical_id}` cannot be adopted as `{logical_id}`, because it belongs to {owner}");
     Error::new(Code::CannotAdopt, message).hint(hint)
 }

@@ -231,8 +231,9 @@ impl<'a> Revisions<'a> {
     pub async fn read_entry(self, key: &EntryKey) -> Result<StoredEntry> {
         let place = key.place(self.key, self.prefix);
         let Some(object) = self.store.get(self.bucket, &place).await? else {
-            let message = format!("another run changed the history of {}", self.key);
-            return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
+            let message =
+                format!("another run changed the history of {} while cdkd was reading it", self.key);
+            return Err(Error::new(Code::PlanOutdated, message).hint("run the command again"));
         };
         format::read(&object.body)
             .map_err(|why| why.into_error(&format!("`{place}`"), "roll back to a later deploy"))

@@ -70,7 +70,11 @@ impl RunsBucket {
         match self.aws.store.find(&self.settings.uploads_bucket(), &marker).await {
             Ok(found) => found.map(|object| object.modified),
             Err(error) => {
-                tracing::warn!(error = error.message(), "it is not known whether the run is cancelled");
+                tracing::warn!(
+                    error = error.message(),
+                    "cdkd could not check whether somebody has cancelled the deploy; it \
+                    continues, and checks again"
+                );
                 None
             }
         }
@@ -233,8 +237,11 @@ impl RunDocuments<'_> {
             return Ok(body);
         }
         self.find(key).await?.ok_or_else(|| {
-            Error::new(Code::InvalidState, format!("the run's document `{key}` is missing"))
-                .hint("runs are kept for 14 days: start a new run")
+            Error::new(
+                Code::InvalidState,
+                format!("`{key}`, a working file of this run, is missing from cdkd's S3 bucket"),
+            )
+            .hint("start a new run; the files of a run are deleted after 14 days")
         })
     }
 

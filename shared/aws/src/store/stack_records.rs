@@ -224,8 +224,11 @@ impl StackRecordStore {
 }
 
 fn conflict(key: &RecordKey) -> Error {
-    Error::new(Code::StateConflict, format!("the state record of {key} changed during this run"))
-        .hint("something else wrote to it while the stack was locked; start the run again")
-        .detail("stack", key.stack.as_str())
-        .detail("region", key.region.as_str())
+    Error::new(
+        Code::StateConflict,
+        format!("something else changed the state of {key} while this run had the stack locked"),
+    )
+    .hint("make sure that no other tool is deploying the stack, and start the run again")
+    .detail("stack", key.stack.as_str())
+    .detail("region", key.region.as_str())
 }

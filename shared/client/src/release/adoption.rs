@@ -111,7 +111,11 @@ impl<'c> ReleasedStack<'c> {
             return Ok(());
         }
         let refusal = || {
-            refused(format!("cdkd deployed {root} after its adoption was interrupted")).hint(format!(
+            refused(format!(
+                "the interrupted adoption of {root} cannot be undone, because cdkd has deployed the stack \
+                since"
+            ))
+            .hint(format!(
                 "finish the adoption with {}, and run this command again",
                 NextCommand::adopt([root])
             ))
@@ -163,10 +167,10 @@ impl<'c> ReleasedStack<'c> {
         sent.map_err(|failure| Error::of_failure(failure, &format!("update the stack {self}")))?;
         if self.is_being_adopted().await? {
             let message = format!(
-                "CloudFormation could not restore the original template of {self}: {}",
+                "the adoption is not undone, because CloudFormation could not restore the original template of {self}: {}",
                 self.reasons().await
             );
-            return Err(refused(message).hint("resolve this, and run the same command again"));
+            return Err(refused(message).hint("correct that cause, and run the same command again"));
         }
         Ok(())
     }
@@ -174,7 +178,8 @@ impl<'c> ReleasedStack<'c> {
     /// Returns the policy of the owner, unless the stack has it. The owner may have set another one since the adoption began.
     async fn policy_to_restore(&self, adopting: &Value) -> Result<Option<String>> {
         let found = self.api.get_stack_policy().stack_name(&self.name).send().await;
-        let found = found.map_err(|error| Error::of_sdk(&error, &format!("read the policy of {self}")))?;
+        let found =
+            found.map_err(|error| Error::of_sdk(&error, &format!("read the stack policy of {self}")))?;
         let present = found.stack_policy_body.unwrap_or_default();
         Ok(match stack_policy::of_owner(&present, adopting) {
             of_owner if of_owner == present => None,
@@ -210,7 +215,8 @@ impl<'c> ReleasedStack<'c> {
             }
         }
         let message = format!(
-            "CloudFormation would change resources of {self} with its earlier template: {}",
+            "the adoption cannot be undone, because CloudFormation would change resources of {self} when it gets its \
+             original template back: {}",
             changed.join(", ")
         );
         Err(refused(message).hint("finish the adoption with `cdkdctl adopt`, and run this command again"))

@@ -127,7 +127,7 @@ pub(super) fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[Resource
         "CloudFormation would replace resources of {stack} when it gets the template of the app: {}",
         replaced.join(", ")
     );
-    let hint = "deploy the app with fixed names and with the latest Parameter Store values first";
+    let hint = "write the current physical names of these resources into the app, deploy it with cdkd, and release the stack again";
     Err(refused(message).hint(hint))
 }
 

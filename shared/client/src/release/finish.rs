@@ -100,9 +100,9 @@ impl ReleasedStack<'_> {
         let message = format!(
             "CloudFormation imported {self}, but could not update it with the app's template ({reached}): {reasons}"
         );
-        let hint = "CloudFormation manages the stack now. If the cause is in AWS, resolve it and run the same command again. \
-         If a custom resource fails its second `Create`, make its handler accept the existing resource, and run \
-         `cdk deploy --no-rollback`. Do not roll the stack back, because that deletes policies in use";
+        let hint = "CloudFormation manages the stack now. Correct the cause, and run the same command again. If the fix is in the \
+            app, such as a custom resource that has to accept a second `Create`, run `cdk deploy --no-rollback` instead. Do not roll \
+            the stack back, because that deletes policies in use";
         Err(refused(message).hint(hint))
     }
 }

@@ -38,7 +38,10 @@ impl Client {
 
         if found.len() > 1 {
             let regions: Vec<&str> = found.iter().map(|key| key.region.as_str()).collect();
-            let message = format!("`{name}` was released in {}", regions.join(", "));
+            let message = format!(
+                "stacks named `{name}` were returned to CloudFormation in several regions: {}",
+                regions.join(", ")
+            );
             return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
         }
         Ok(found.pop())

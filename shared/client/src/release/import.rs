@@ -15,7 +15,10 @@ use crate::error::{Error, Result};
 
 impl ReleasedStack<'_> {
     fn cannot_import(&self, why: &str) -> Error {
-        refused(format!("CloudFormation cannot import {self}: {why}"))
+        refused(format!("CloudFormation cannot import {self}: {why}")).hint(
+            "cdkd still manages the stack; correct that cause, and \
+            run the same command again",
+        )
     }
 
     /// Creates the change set of an import, and returns its name once it can be executed.
@@ -90,7 +93,10 @@ impl ReleasedStack<'_> {
             return Ok(());
         }
         let reasons = self.reasons().await;
-        Err(refused(format!("CloudFormation could not turn {self} back into a proxy stack: {reasons}")))
+        let message = format!(
+            "the release stopped, and CloudFormation could not undo its import of the resources of {self}: {reasons}"
+        );
+        Err(refused(message).hint("correct that cause, and run the same command again"))
     }
 
     async fn update_and_wait(&self, template: &Value) -> Result<()> {
@@ -109,8 +115,11 @@ impl ReleasedStack<'_> {
             self.update_and_wait(&retained(&template)).await?;
             if !is_retained(&self.template().await?.unwrap_or_default()) {
                 let reasons = self.reasons().await;
-                let message = format!("CloudFormation could not retain the resource of {self}: {reasons}");
-                return Err(refused(message));
+                let message = format!(
+                    "the release has to move a resource out of cdkd's helper stack {self}, but CloudFormation could \
+                    not retain the resource: {reasons}"
+                );
+                return Err(refused(message).hint("correct that cause, and run the same command again"));
             }
         }
         self.delete().await

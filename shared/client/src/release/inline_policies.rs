@@ -18,7 +18,14 @@ impl ReleasedStack<'_> {
                 // The inline policies of a role may have 10,240 characters together. Without a copy, the permissions are missing until
                 // CloudFormation has created the policy. CloudFormation also tells if there is no such role.
                 Err(failure) if !["LimitExceeded", "NoSuchEntity"].contains(&failure.code.as_str()) => {
-                    return Err(Error::of_failure(failure, &format!("copy the policy `{}`", policy.name)));
+                    return Err(Error::of_failure(
+                        failure,
+                        &format!(
+                            "make a temporary copy of the inline policy `{}` of \
+                        `{}`",
+                            policy.name, policy.owner
+                        ),
+                    ));
                 }
                 _ => {}
             }

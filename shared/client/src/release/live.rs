@@ -59,8 +59,11 @@ impl Client {
                 "create that parameter first".to_owned()
             };
             obstacles.push(
-                refused(format!("the template of {key} reads `{name}`, which Parameter Store lacks"))
-                    .hint(hint),
+                refused(format!(
+                    "CloudFormation could not deploy {key}: its template reads `{name}`, which does not \
+                    exist in Parameter Store"
+                ))
+                .hint(hint),
             );
         }
         obstacles
@@ -92,10 +95,11 @@ impl ReleasedStack<'_> {
     pub(super) async fn restore_statements(&self, template: &Value) -> Result<()> {
         for added in AddedStatements::from_template(template) {
             let repository = &added.repository;
-            let doing =
-                format!("put the statements of AWS back into the policy of the repository `{repository}`");
+            let doing = format!(
+                "restore the statements that AWS services had added to the policy of the ECR repository `{repository}`"
+            );
             let failed = |failure| {
-                Error::of_failure(failure, &doing).hint("resolve this, and run the same command again")
+                Error::of_failure(failure, &doing).hint("correct that cause, and run the same command again")
             };
 
             let present = match self.ecr("GetRepositoryPolicy", json!({ "repositoryName": repository })).await

@@ -63,7 +63,11 @@ impl ReleasedStack<'_> {
         match self.wait_until_idle().await? {
             None => Ok(()),
             Some(left) => {
-                Err(refused(format!("CloudFormation could not delete {self}, which is {}", status(&left))))
+                let message = format!(
+                    "CloudFormation could not delete {self} during the release; the stack is {}",
+                    status(&left)
+                );
+                Err(refused(message).hint("correct the cause that the stack's events in CloudFormation show, and run the same command again"))
             }
         }
     }
@@ -76,7 +80,7 @@ impl ReleasedStack<'_> {
 
     pub(super) async fn set_policy(&self, policy: &str) -> Result<()> {
         let set = self.driver().set_policy(policy).await;
-        set.map_err(|failure| Error::of_failure(failure, &format!("set the policy of {self}")))
+        set.map_err(|failure| Error::of_failure(failure, &format!("set the stack policy of {self}")))
     }
 
     /// Uploads a template, and returns its URL.

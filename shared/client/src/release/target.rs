@@ -47,9 +47,11 @@ impl Target<'_> {
             let proxy = Proxy::from_template(&self.template);
             if let Some(name) = proxy.exports().keys().find(|name| !own.contains_key(**name)) {
                 let message = format!(
-                    "the proxy stack {stack} exports `{name}` for a nested stack, and exports cannot move"
+                    "{stack} cannot go back to CloudFormation yet: its proxy stack, which mirrors its exports in CloudFormation, \
+                     exports `{name}` for a nested stack, and CloudFormation cannot move an export"
                 );
-                let hint = "deploy the stack with `exports: false` for its proxy stack first";
+                let hint = "add `stack.addMetadata('cdkd:proxy-stack', { exports: false })` to the app, deploy it, and \
+                    release the stack again";
                 return Err(refused(message).hint(hint));
             }
             return Ok(());
@@ -58,12 +60,15 @@ impl Target<'_> {
             return Ok(());
         }
 
-        let error = refused(format!("CloudFormation already has another stack {stack}"));
+        let error = refused(format!(
+            "the stack cannot be released, because CloudFormation already has another stack {stack}"
+        ));
         if is_being_adopted(&self.template) {
             return Err(error
                 .hint("its adoption is almost finished; run `cdkdctl adopt` again, and then this command"));
         }
-        Err(error)
+        Err(error
+            .hint("check that nothing uses that CloudFormation stack, delete it, and run this command again"))
     }
 
     /// Whether an earlier try has imported resources.

@@ -33,9 +33,12 @@ impl Twin {
         let key = &self.key;
         match self.shared.first() {
             None => format!(
-                "CloudFormation has a second copy of {key} with resources of its own, such as `cdk deploy` creates"
+                "CloudFormation has a second copy of {key} with resources of its own; `cdk deploy` creates such a copy of a \
+                 stack that cdkd manages"
             ),
-            Some(id) => format!("CloudFormation has a stack {key} too, and both have the resource `{id}`"),
+            Some(id) => {
+                format!("cdkd and CloudFormation each have a stack {key}, and both have the resource `{id}`")
+            }
         }
     }
 
@@ -47,7 +50,7 @@ impl Twin {
             )
         } else {
             format!(
-                "delete neither; to leave the resources to CloudFormation, run {}",
+                "deleting either stack would delete that resource; to leave the resources to CloudFormation, run {}",
                 NextCommand::destroy([&self.key]).retaining_all()
             )
         }

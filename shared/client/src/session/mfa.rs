@@ -48,7 +48,9 @@ impl ProvideCredentials for RolesWithMfa {
                 let provider = SharedCredentialsProvider::new(last.insert(credentials).clone());
                 config = config.into_builder().credentials_provider(provider).build();
             }
-            last.ok_or_else(|| CredentialsError::not_loaded("the profile has no role"))
+            last.ok_or_else(|| {
+                CredentialsError::not_loaded("the AWS profile asks for MFA, but has no `role_arn`")
+            })
         })
     }
 }

@@ -75,7 +75,7 @@ pub(crate) fn with_origin_of_region(error: cdkd_core::Error, region: &str) -> cd
         return error.with_message(message).hint("remove the quotes");
     }
     let message = format!("{origin} sets the region to `{region}`, which is not the name of a region");
-    error.with_message(message).hint("write a name such as `eu-west-1` there")
+    error.with_message(message).hint("change it to the name of a region, such as `eu-west-1`")
 }
 
 /// With `is_chosen`, only the profile gives credentials.

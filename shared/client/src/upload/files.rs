@@ -118,7 +118,7 @@ impl Counts {
             "the assembly has more than {MAX_ENTRIES} files, including the targets of symbolic links"
         );
         let hint = format!(
-            "`{largest}` has at least {most} of them: bundle it, or exclude the files that it does not need"
+            "the asset `{largest}` has at least {most} of them: bundle it, or exclude the files that it does not need"
         );
         Err(Error::of(Code::AssemblyTooLarge, message).hint(hint))
     }

@@ -87,8 +87,14 @@ impl Client {
                 };
                 self.put(bucket, &key, asset.archive(report)?, report).await?;
                 let Some(part) = self.fresh_part(bucket, &key).await else {
-                    let message = format!("`{key}` was uploaded to `{bucket}`, but cannot be read");
-                    return Err(Error::of(Code::AccessDenied, message));
+                    let message = format!(
+                        "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
+                        with your credentials"
+                    );
+                    return Err(Error::of(Code::AccessDenied, message).hint(
+                        "allow `s3:GetObject` on that bucket for your IAM role or \
+                        user, and run the command again",
+                    ));
                 };
                 Ok::<_, Error>((path.clone(), part))
             };

@@ -77,7 +77,8 @@ impl StackDriver {
         let mut polls = 0;
         loop {
             let description = self.ask("DescribeChangeSet", vec![field("ChangeSetName", name)]).await?;
-            let reason = description["StatusReason"].as_str().unwrap_or("it gives no reason").to_owned();
+            let reason =
+                description["StatusReason"].as_str().unwrap_or("CloudFormation gives no reason").to_owned();
 
             match description["Status"].as_str() {
                 Some("CREATE_COMPLETE") => return Ok(ChangeSetState::Created(description)),

@@ -41,9 +41,11 @@ impl CloudFormation {
             return Ok(StackProgress::UnderWay);
         }
         if status == "DELETE_FAILED" {
-            let message = format!("CloudFormation could not delete the stack `{stack_id}`");
+            let message = format!(
+                "cdkd has adopted the resources, but CloudFormation could not delete the stack `{stack_id}`"
+            );
             return Err(Error::new(Code::CannotAdopt, message).hint(
-                "cdkd already manages its resources; delete the stack in CloudFormation, and retain the remaining resources",
+                "delete the stack in the CloudFormation console, and choose to retain all remaining resources",
             ));
         }
         let template = template(&client, stack_id).await?;
@@ -88,9 +90,11 @@ impl CloudFormation {
         }
         if !proxy.is_empty() || !remains.is_empty() {
             if !updated.insert(stack_id.to_owned()) {
-                let message =
-                    format!("CloudFormation could not turn {key} into a proxy stack; its status is {status}");
-                let hint = "cdkd already manages its resources; see the stack's events in CloudFormation for the cause, and start the adoption again";
+                let message = format!(
+                    "cdkd has adopted the resources of {key}, but could not reduce its CloudFormation stack to a proxy stack, \
+                        which keeps only what has to stay in CloudFormation; its status is {status}"
+                );
+                let hint = "correct the cause that the stack's events in CloudFormation show, and start the adoption again";
                 return Err(Error::new(Code::CannotAdopt, message).hint(hint));
             }
             // The template has the exact values, also those outside ASCII.
@@ -118,7 +122,9 @@ impl CloudFormation {
             .driver(&key.region, key.stack.as_str())
             .update(source, &StackSettings::default(), options)
             .await;
-        sent.map_err(|failure| failure.into_error(&format!("make a proxy stack of {key}")))?;
+        sent.map_err(|failure| {
+            failure.into_error(&format!("remove the adopted resources from the CloudFormation stack {key}"))
+        })?;
         Ok(StackProgress::UnderWay)
     }
 }

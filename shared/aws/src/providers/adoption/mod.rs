@@ -59,7 +59,7 @@ impl CloudFormation {
 
     async fn set_policy(&self, region: &Region, stack_id: &str, policy: &str) -> Result<()> {
         let set = self.driver(region, stack_id).set_policy(policy).await;
-        set.map_err(|failure| failure.into_error(&format!("set the policy of `{stack_id}`")))
+        set.map_err(|failure| failure.into_error(&format!("set the stack policy of `{stack_id}`")))
     }
 
     /// Describes a stack with its nested stacks, or returns `None` if there is none of this name.
@@ -71,7 +71,7 @@ impl CloudFormation {
         let Some(stack) = describe(&client, name).await? else { return Ok(None) };
         let status = status(&stack);
         if let Some(hint) = unusable(status) {
-            let message = format!("the CloudFormation stack `{name}` is {status}");
+            let message = format!("the CloudFormation stack `{name}` cannot be adopted while it is {status}");
             return Err(Error::new(Code::CannotAdopt, message).hint(hint));
         }
         let mut found = open(client, stack).await?;
@@ -221,25 +221,32 @@ fn kept(stack: &Stack, names: &[String]) -> Proxy {
 /// Returns what to do about a stack whose status does not let cdkd take it over.
 fn unusable(status: &str) -> Option<&'static str> {
     match status {
-        "ROLLBACK_COMPLETE" => Some("CloudFormation could not create it, and it has no resources: delete it"),
-        _ if status.ends_with("_COMPLETE") => None,
-        _ if status.ends_with("_IN_PROGRESS") => Some("wait until CloudFormation has finished"),
-        "DELETE_FAILED" => {
-            Some("delete it again, and retain the resources that CloudFormation cannot delete")
+        "ROLLBACK_COMPLETE" => {
+            Some("the stack has no resources to adopt: delete it in CloudFormation, and deploy it with cdkd")
         }
-        _ => Some("repeat the update with `cdk deploy`"),
+        _ if status.ends_with("_COMPLETE") => None,
+        _ if status.ends_with("_IN_PROGRESS") => {
+            Some("wait until CloudFormation has finished, and start the adoption again")
+        }
+        "DELETE_FAILED" => Some(
+            "delete it again in CloudFormation, and retain the resources that CloudFormation cannot delete",
+        ),
+        _ => Some("repeat the update with `cdk deploy`, and start the adoption again when it has succeeded"),
     }
 }
 
 /// Somebody has updated a stack with CloudFormation after an interrupted adoption.
 fn managed_again(stack: &Stack) -> Error {
     let name = stack.stack_name().unwrap_or_default();
-    let message =
-        format!("CloudFormation manages the resources of `{name}` again, but they are still in cdkd's state");
+    let message = format!(
+        "`{name}` was updated in CloudFormation after an interrupted adoption. CloudFormation manages its resources again, \
+            but they are still in cdkd's state"
+    );
     let region = stack.stack_id().and_then(|arn| arn.split(':').nth(3));
     let forget = NextCommand::destroy_named([name], region).retaining_all();
-    Error::new(Code::CannotAdopt, message)
-        .hint(format!("remove them from cdkd's state with {forget}, and adopt the stack again"))
+    Error::new(Code::CannotAdopt, message).hint(format!(
+        "remove them from cdkd's state with {forget}, which deletes nothing in AWS, and adopt the stack again"
+    ))
 }
 
 /// Visits the physical ids in a stack and its nested stacks of which only EC2 can make identifiers for Cloud Control.
@@ -292,7 +299,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
                     Error::new(
                         Code::CannotAdopt,
                         format!("the nested stack `{nested}` does not exist any more"),
-                    )
+).hint("remove the nested stack from the app, run `cdk deploy`, and start the adoption again")
                 })?;
                 Ok::<_, Error>((logical_id.to_owned(), open(client, stack).await?))
             }
@@ -348,7 +355,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
 /// Returns the policy that a stack has, or the empty text.
 async fn policy(client: &Client, stack_id: &str) -> Result<String> {
     let found = client.get_stack_policy().stack_name(stack_id).send().await;
-    let found = found.map_err(|error| of_sdk(&error, &format!("read the policy of `{stack_id}`")))?;
+    let found = found.map_err(|error| of_sdk(&error, &format!("read the stack policy of `{stack_id}`")))?;
     Ok(found.stack_policy_body.unwrap_or_default())
 }
 
@@ -414,8 +421,14 @@ async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) ->
 
 /// Returns the processed template of a stack, without the nested stacks that [macros] have made.
 async fn template(client: &Client, stack_id: &str) -> Result<Value> {
-    let processed = parsed(template_text(client, stack_id, TemplateStage::Processed).await?)
-        .map_err(|why| Error::new(Code::CannotAdopt, format!("`{stack_id}` cannot be taken over: {why}")))?;
+    let processed =
+        parsed(template_text(client, stack_id, TemplateStage::Processed).await?).map_err(|why| {
+            Error::new(
+                Code::CannotAdopt,
+                format!("`{stack_id}` cannot be adopted, because cdkd cannot parse its template: {why}"),
+            )
+            .hint("deploy the stack with a JSON template, as `cdk deploy` does, and start the adoption again")
+        })?;
     if !macros::has_nested_stacks(&processed) {
         return Ok(processed);
     }

@@ -132,12 +132,13 @@ impl<'r> Retention<'r> {
         let is_marked = is_being_adopted(template) || is_on_record;
         let is_ready = is_marked && is_retained(template) && literal == *template;
         if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {
-            let literals = if kept.is_empty() { "" } else { " and literal values of the exports in use" };
+            let literals = if kept.is_empty() { "" } else { " and fix the values of the imported exports" };
             let message = format!(
-                "CloudFormation could not set `DeletionPolicy`{literals} in `{stack_id}`, which is {status}"
+                "the adoption stopped at its first step: CloudFormation could not set `DeletionPolicy` to `Retain`{literals} in \
+                 `{stack_id}`, which is {status}"
             );
             return Err(Error::new(Code::CannotAdopt, message)
-                .hint("see the stack's events in CloudFormation for the cause"));
+                .hint("correct the cause that the stack's events in CloudFormation show, and start the adoption again"));
         }
         if is_ready {
             return Ok(false);
@@ -190,7 +191,7 @@ fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
         Some(last_update) if last_update == updated_at(stack) => Ok(()),
         Some(_) => {
             let message = format!(
-                "CloudFormation updated `{}` after cdkd read it",
+                "CloudFormation updated `{}` after cdkd read it for this adoption",
                 stack.stack_id().unwrap_or_default()
             );
             Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"))

@@ -237,19 +237,21 @@ impl Update<'_> {
     pub fn refused(&self, Refusal(reason): &Refusal) -> Error {
         Error::new(
             Code::CannotAdopt,
-            format!("CloudFormation cannot update the stack `{}`: {reason}", self.id()),
-        )
+            format!("the adoption has to set `DeletionPolicy` to `Retain`, but CloudFormation cannot update the stack `{}`: \
+                {reason}", self.id()),
+).hint("correct that cause, check that `cdk deploy` succeeds, and start the adoption again")
     }
 
     fn would_change(&self, changed: &[String]) -> Error {
         let message = format!(
-            "CloudFormation would change resources of `{}` when cdkd sets their `DeletionPolicy` to `Retain`: {}",
+            "the adoption only sets `DeletionPolicy` to `Retain`, but in that update CloudFormation would change \
+             resources of `{}` too: {}",
             self.name(),
             changed.join(", ")
         );
         Error::new(Code::CannotAdopt, message).hint(
-            "if they contain non-ASCII characters, adopt the stack in the folder of its app; if a value of Parameter \
-             Store has changed, deploy the app with `cdk deploy` first",
+            "run `cdk deploy` first, and then adopt the stack in the folder of its app. The usual causes are a changed value in \
+             Parameter Store, and non-ASCII characters in the template",
         )
     }
 
