@@ -56,7 +56,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         if made.repository {
             would.push(format!("the repository {} with its images", storage.repository));
         }
-        would.push(format!("the setting that switches asset storage on for {region}"));
+        would.push(format!("the marker that switches asset storage on for {region}"));
     }
     let kept = storage.map(|storage| kept(made, storage)).unwrap_or_default();
     if payload.include_state_bucket {

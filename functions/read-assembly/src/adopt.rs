@@ -148,7 +148,7 @@ impl Adoption {
         self.warnings.extend(policy_warnings(key, stack, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
-                "resources of {key} use `AWS::StackId`, so CloudFormation keeps a proxy stack: an empty stack with the same id. Do \
+                "resources of {key} use `AWS::StackId`, so CloudFormation keeps a proxy stack: a small stack with the same id. Do \
                  not delete it, or the resources cannot return to CloudFormation with that id"
             ));
         }
@@ -213,7 +213,8 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         let stack = stack.filter(|stack| !proxy::is_proxy(&stack.template));
         let missing = || {
             let message = format!("CloudFormation has no stack `{name}` in {region}");
-            Error::new(Code::CannotAdopt, message).hint("check the name and the region; a stack that was never deployed needs no adoption, so just deploy it")
+            Error::new(Code::CannotAdopt, message)
+                .hint("check the name and the region; a stack that was never deployed needs no adoption")
         };
         return stack.map(Box::new).map(Found::ToAdopt).ok_or_else(missing);
     };

@@ -135,6 +135,9 @@ mod tests {
             ]
         );
         assert_eq!(warnings_of_unknown_names(&key, None, &[&record]), [""; 0]);
-        assert_eq!(warnings_of_unknown_names(&key, None, &[]), ["cdkd manages no stack P (us-east-1)"]);
+        assert_eq!(
+            warnings_of_unknown_names(&key, None, &[]),
+            ["cdkd manages no stack P (us-east-1); check the name and the region"]
+        );
     }
 }

@@ -405,7 +405,7 @@ mod tests {
         let region: Region = "us-east-1".parse().unwrap();
         let table = [
             ("Frontendd", None, "did you mean `Frontend`?"),
-            ("Only", Some(&region), "it is deployed in eu-west-1"),
+            ("Only", Some(&region), "it is deployed in eu-west-1: add `--region eu-west-1`"),
             ("Zzz", None, "`cdkdctl status` lists the deployed stacks"),
         ];
         for (name, region, hint) in table {

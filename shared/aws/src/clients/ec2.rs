@@ -49,7 +49,7 @@ pub(crate) async fn describe(
         let root = elements(&response.body, &[]).map_err(|error| unreadable(&error))?.pop();
         match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
             None => return Ok(found),
-            Some(next) if next == token => return Err(unreadable(&"EC2 returned the same page twice")),
+            Some(next) if next == token => return Err(unreadable(&"EC2 returned the same page again")),
             Some(next) => token = next,
         }
     }

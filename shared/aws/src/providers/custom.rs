@@ -447,17 +447,25 @@ mod tests {
                 fine(Some("p"), true, json!({"A": 1})),
             ),
             (json!({"Status": "FAILED", "Reason": "no", "PhysicalResourceId": "p"}), fault("no", Some("p"))),
-            (json!({"Status": "FAILED"}), fault("it failed without a reason", None)),
-            (json!({"Status": "SUCCESS"}), bad("the response has no `PhysicalResourceId`")),
-            (json!({"Status": "success"}), bad("the response has no `Status` of SUCCESS or FAILED")),
-            (json!([]), bad("the response has no `Status` of SUCCESS or FAILED")),
+            (
+                json!({"Status": "FAILED"}),
+                fault("the custom resource responded with FAILED, without a `Reason`", None),
+            ),
+            (json!({"Status": "SUCCESS"}), bad("the custom resource's response has no `PhysicalResourceId`")),
+            (
+                json!({"Status": "success"}),
+                bad("the custom resource's response has no `Status` of SUCCESS or FAILED"),
+            ),
+            (json!([]), bad("the custom resource's response has no `Status` of SUCCESS or FAILED")),
             (
                 json!({"Status": "SUCCESS", "PhysicalResourceId": "p", "Data": "x"}),
-                bad("the `Data` of the response is not an object"),
+                bad("the `Data` of the custom resource's response is not an object"),
             ),
             (
                 json!({"Status": "SUCCESS", "PhysicalResourceId": long}),
-                bad("the `PhysicalResourceId` of the response has more than 1024 characters"),
+                bad(
+                    "the `PhysicalResourceId` of the custom resource's response has more than 1024 characters",
+                ),
             ),
         ];
         for (response, expected) in table {
@@ -469,7 +477,10 @@ mod tests {
         }
         let bare = json!({"Status": "SUCCESS"}).to_string();
         assert_eq!(parse_response(bare.as_bytes(), Operation::Delete), fine(None, false, json!({})));
-        assert_eq!(parse_response(b"no", Operation::Delete), bad("the response is not a JSON document"));
+        assert_eq!(
+            parse_response(b"no", Operation::Delete),
+            bad("the custom resource's response is not a JSON document")
+        );
     }
 
     #[test]
@@ -482,11 +493,12 @@ mod tests {
         of(json!({ "A": lists(62) })).unwrap();
         assert_eq!(
             of(json!({ "A": lists(125) })),
-            Err("the response is nested deeper than 64 levels, which is the limit".to_owned())
+            Err("the custom resource's response is nested deeper than 64 levels, which is the limit"
+                .to_owned())
         );
         assert_eq!(
             of(json!({ "A": "x".repeat(4096) })),
-            Err("the response has more than 4096 bytes, which is the limit".to_owned())
+            Err("the custom resource's response has more than 4096 bytes, which is the limit".to_owned())
         );
     }
 

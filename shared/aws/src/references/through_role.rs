@@ -96,7 +96,8 @@ impl Invocation {
                 format!("the role {role} of an `Fn::GetStackOutput` cannot be assumed: {}: {}", failure.code, failure.message),
             )
             .hint(
-                "let that role trust the role of the Lambda function `cdkd-resolve`, and add its ARN to the installation's parameter \
+                "let that role's trust policy allow the role of the Lambda function `cdkd-resolve`, and add its ARN to the \
+                 installation's parameter \
                  `ReaderRoles`; cdkd's template `infra/reader-role.yaml` creates such a role",
             )
             .detail("role", role.as_str())

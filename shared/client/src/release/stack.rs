@@ -67,7 +67,8 @@ impl ReleasedStack<'_> {
                     "CloudFormation could not delete {self} during the release; the stack is {}",
                     status(&left)
                 );
-                Err(refused(message).hint("correct the cause that the stack's events in CloudFormation show, and run the same command again"))
+                let hint = "correct the cause that the stack's events show, and run the same command again";
+                Err(refused(message).hint(hint))
             }
         }
     }

@@ -73,7 +73,10 @@ fn e21_who_imports_is_told_or_refused_and_never_guessed() {
         assert_eq!(cause["details"]["consumers"], consumers);
     }
     let misspelt = ask(&aws, &json!({"stack": "Nett", "region": "us-east-1"})).unwrap();
-    assert_eq!(misspelt["warnings"], json!(["cdkd manages no stack Nett (us-east-1)"]));
+    assert_eq!(
+        misspelt["warnings"],
+        json!(["cdkd manages no stack Nett (us-east-1); check the name and the region"])
+    );
     assert_eq!(ask(&aws, &json!({"stack": "Net"})).unwrap_err().0, "InvalidInput");
 
     let picture = ask(&aws, &json!({"action": "graph"})).unwrap();

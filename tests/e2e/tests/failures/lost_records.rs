@@ -107,8 +107,7 @@ fn the_record_of_another_stack_and_a_damaged_one_are_refused() {
     overwrite(&world, "CopiedDev", b"{\"version\": 9, \"resou");
     refuse_and_restore(&world, &dev, "InvalidState");
 
-    run(world.aws.api(), &["scrub", "CopiedDev"])
-        .refuses("`cdkd/CopiedDev/us-east-1/state.json` is not a valid state record");
+    run(world.aws.api(), &["scrub", "CopiedDev"]).refuses("`cdkd/CopiedDev/us-east-1/state.json` is damaged");
 
     assert_eq!(world.deploy(dev).word(), "unchanged");
     assert_eq!(["CopiedProd", "CopiedDev"].map(|stack| world.queues(stack)), [1, 1]);

@@ -112,7 +112,7 @@ fn the_review_function_of_the_manual_sees_each_plan_and_no_verdict_is_a_refusal(
     assert!(refusal(world.try_deploy(without)).contains("Prod.It would lose its data"));
 
     reviewer("def handler(event, context):\n    raise ValueError()\n");
-    assert!(refusal(world.try_destroy(&["Prod"])).contains("it failed; see its"));
+    assert!(refusal(world.try_destroy(&["Prod"])).contains("` failed; see its"));
     assert_eq!(world.queues("Prod"), 1);
     reviewer(include_str!("../../../../docs/examples/review.py"));
     world.destroy("Prod");

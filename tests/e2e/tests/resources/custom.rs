@@ -264,7 +264,7 @@ fn what_custom_resources_say_in_confidence_is_kept_for_their_stack() {
     let late =
         Stack::with("ListensLate", &json!({"Other": shown("/confides/late", &import("confides:password"))}));
     let cause = world.try_deploy(late).refused("IntrinsicResolutionRefusalError");
-    says(&cause, &["Password", "Custom::Secret", "one execution"]);
+    says(&cause, &["Password", "Custom::Secret", "together with the stack that uses the value"]);
     assert_eq!(handler.take(), [""; 0]);
     world.deploy(app(3, "b:", "second"));
     assert_eq!(given(&world, "/confides/own"), format!("b:{plain}-3"));

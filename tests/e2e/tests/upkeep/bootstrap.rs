@@ -131,7 +131,7 @@ fn a25_names_are_kept_and_storage_that_is_gone_is_made_anew() {
         (json!({"region": "eu-west-2", "containerRepo": "No"}), "not a valid name for a repository"),
         (
             json!({"region": "eu-west-2", "assets": false, "assetBucket": "my-own-assets"}),
-            "`assets` is false",
+            "with `assets: false`",
         ),
         (json!({"region": "eu-west-2", "forse": true}), "unknown field `forse`"),
         (json!({"region": "cn-north-1"}), "partition"),

@@ -132,7 +132,7 @@ impl<'r> Retention<'r> {
         let is_marked = is_being_adopted(template) || is_on_record;
         let is_ready = is_marked && is_retained(template) && literal == *template;
         if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {
-            let literals = if kept.is_empty() { "" } else { " and fix the values of the imported exports" };
+            let literals = if kept.is_empty() { "" } else { " and give the imported exports literal values" };
             let message = format!(
                 "the adoption stopped at its first step: CloudFormation could not set `DeletionPolicy` to `Retain`{literals} in \
                  `{stack_id}`, which is {status}"
