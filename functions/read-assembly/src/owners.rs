@@ -45,9 +45,9 @@ pub(crate) async fn stacks_of_cloudformation(
         let name = &key.stack;
         let message = format!("CloudFormation has deployed {key}, so deploying it with cdkd would create all of its resources a second time");
         let hint = format!(
-            "to leave the stack out, name the others and add `--exclusively`; {}; otherwise adopt it: {}",
-            how_to_undo([name.as_str()], key.region.as_str()),
-            NextCommand::adopt([key])
+            "adopt the stack first: {}. To leave it in CloudFormation, name the other stacks and add `--exclusively`; {}",
+            NextCommand::adopt([key]),
+            how_to_undo([name.as_str()], key.region.as_str())
         );
         Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
     });

@@ -130,8 +130,8 @@ mod tests {
         assert_eq!(
             warnings_of_unknown_names(&key, Some(&names), &[&record]),
             [
-                "P (us-east-1) has no export `Y` in cdkd's state",
-                "P (us-east-1) has no export `Z` in cdkd's state"
+                "P (us-east-1) has no export `Y` in cdkd's state; check the name",
+                "P (us-east-1) has no export `Z` in cdkd's state; check the name"
             ]
         );
         assert_eq!(warnings_of_unknown_names(&key, None, &[&record]), [""; 0]);
