@@ -60,7 +60,9 @@ impl LiveCode {
 
     /// Compares the image of the function with the one that was deployed.
     pub fn compare_image(&self, deployed: &str) -> CodeComparison {
-        let Some(image) = &self.image else { return CodeComparison::Unknown("Lambda names no image") };
+        let Some(image) = &self.image else {
+            return CodeComparison::Unknown("Lambda does not return the image of the function");
+        };
         if !Pattern::new(deployed).matches(image) {
             return CodeComparison::Differs;
         }
@@ -77,7 +79,7 @@ impl LiveCode {
     /// Compares the hash of the function with that of the asset which was deployed.
     pub fn compare_hash(&self, deployed: CodeHash) -> CodeComparison {
         match &self.hash {
-            None => CodeComparison::Unknown("Lambda returns no hash"),
+            None => CodeComparison::Unknown("Lambda returns no hash of the code"),
             Some(hash) if *hash == deployed => CodeComparison::Same(Some(deployed)),
             Some(_) => CodeComparison::Differs,
         }
@@ -87,7 +89,7 @@ impl LiveCode {
     /// another archive of the same code each time.
     pub fn compare_inline(&self, deployed: &str, archive: &[u8]) -> CodeComparison {
         let Ok(archive) = Archive::of_zip(archive) else {
-            return CodeComparison::Unknown("its archive cannot be read");
+            return CodeComparison::Unknown("the zip of its code cannot be read");
         };
 
         // CloudFormation adds this module for custom resources (AWS CloudFormation User Guide, "cfn-response module").

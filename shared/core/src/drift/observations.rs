@@ -57,7 +57,8 @@ impl Observations {
         match format::read(body) {
             Err(Unreadable::Malformed(_)) => Ok(Self::default()),
             read => read
-                .map_err(|why| why.into_error("the drift baseline of the stack", "delete `observed.json`")),
+                .map_err(|why| why.into_error("the drift baseline of the stack",
+                    "delete the stack's `observed.json` from the state bucket; the next drift check writes it again")),
         }
     }
 

@@ -226,18 +226,20 @@ impl Report {
                 abridged(&unreadable, 3, "; ")
             );
             return Err(Error::new(Code::DriftCheckIncomplete, message)
-                .hint("let the roles of cdkd read them, and run the check again")
+                .hint(
+                    "if access was denied, give the role in the error permission to read these resources; then run the \
+                     check again")
                 .detail("answer", response));
         }
         let busy: Vec<String> =
             self.stacks.iter().filter(|stack| stack.busy).map(|stack| stack.key.to_string()).collect();
         if fail && !busy.is_empty() {
             let message = format!(
-                "a run was in progress on {}, so nothing was compared there",
+                "{} could not be checked for drift, because a deploy or destroy was in progress",
                 abridged(&busy, 5, ", ")
             );
             return Err(Error::new(Code::DriftCheckIncomplete, message)
-                .hint("wait for the run, and run the check again")
+                .hint("run the check again when that has finished")
                 .detail("answer", response));
         }
         Ok(response)
@@ -288,7 +290,13 @@ impl CheckedStack {
             paragraph(out, &format!("{} could not be checked: {}", self.key, error.message));
         }
         if self.busy {
-            paragraph(out, &format!("{} was not compared, because a run was in progress on it", self.key));
+            paragraph(
+                out,
+                &format!(
+                    "{} was not compared, because a deploy or destroy was in progress; check it again afterwards",
+                    self.key
+                ),
+            );
         }
         if self.accepted_earlier && !self.accepted {
             let note = "the next deploy undoes changes that an earlier drift check found";
@@ -314,13 +322,13 @@ impl CheckedStack {
                 line(out, 4, &describe(difference));
             }
             if !resource.undeliverable.is_empty() {
-                line(out, 4, "Undoing this would replace the resource, so it is not undone:");
+                line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
             }
             for difference in &resource.undeliverable {
                 line(out, 6, &describe(difference));
             }
             if !resource.differences.others.is_empty() {
-                line(out, 4, "AWS or other resources may have changed this, so it is not undone:");
+                line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
             }
             for difference in &resource.differences.others {
                 line(out, 6, &describe(difference));
@@ -328,7 +336,7 @@ impl CheckedStack {
         }
         if !self.consumers.is_empty() {
             let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
-            line(out, 2, &format!("These import from the stack: {}", abridged(&names, LISTED, ", ")));
+            line(out, 2, &format!("Stacks that import from this one: {}", abridged(&names, LISTED, ", ")));
         }
     }
 }
@@ -407,8 +415,8 @@ mod tests {
             report.text(),
             "Drift was found in 2 of 6 resources.\n\nNet (eu-west-1)\n  Gone (AWS::SQS::Queue) does not exist any more\n  \
              Queue (AWS::SQS::Queue)\n    DelaySeconds: 0 → 5\n    Tags[pw]: (not shown) is new\n    \
-             AWS or other resources may have changed this, so it is not undone:\n      KmsMasterKeyId: alias/a is gone\n  \
-             These import from the stack: Web (eu-west-1)\n\n(not shown) stands for values that may be secrets.\n"
+             AWS or other resources may have changed this, so `--revert` leaves it:\n      KmsMasterKeyId: alias/a is gone\n  \
+             Stacks that import from this one: Web (eu-west-1)\n\n(not shown) stands for values that may be secrets.\n"
         );
         assert_eq!(report.document("e")["stacks"].as_array().unwrap().len(), 1);
     }

@@ -59,7 +59,7 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
     if !matches!(key.rsplit('.').next(), Some("txt" | "html")) {
         serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(body).map_err(|error| {
             let message =
-                format!("`{key}` cannot be parsed, so it is unknown which assets it names: {error}");
+                format!("cdkd's file `{key}` in S3 cannot be parsed, so it is unknown which assets are still in use: {error}");
             Error::new(Code::InvalidState, message)
                 .hint("restore an earlier version of the object, or delete it if the stack is gone")
                 .detail("key", key)

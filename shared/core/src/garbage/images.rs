@@ -44,8 +44,10 @@ pub fn parts(manifest: &str) -> Result<Vec<String>> {
         digest: String,
     }
     let index: Index = serde_json::from_str(manifest).map_err(|error| {
-        Error::new(Code::InvalidState, format!("the manifest of an image index cannot be parsed: {error}"))
-            .hint("delete the image if nobody needs it")
+        Error::new(Code::InvalidState, format!(
+            "the manifest of a multi-platform image in cdkd's ECR repository cannot be parsed, so it is unknown which \
+             images are still in use: {error}"))
+            .hint("delete that image from the repository if nobody needs it, and run the command again")
     })?;
     Ok(index.manifests.into_iter().map(|part| part.digest).collect())
 }

@@ -69,7 +69,7 @@ impl Marks {
             let key = place(region);
             why.into_error(
                 &format!("the list of unused assets in `{key}`"),
-                "delete this object of the state bucket; unused assets are then marked again",
+                "delete this object from the state bucket, and run the command again; it lists the unused assets anew",
             )
             .detail("key", key)
         })

@@ -392,9 +392,13 @@ impl DependentStack {
         let Self { consumer: Consumer { key, export }, resource, .. } = self;
         let relation = match self.how {
             How::Imports => format!("imports `{export}`, which refers to"),
-            How::ImportedEarlier => format!("uses an earlier value of `{export}` that refers to"),
+            How::ImportedEarlier => {
+                format!("was last deployed with an earlier value of `{export}` that refers to")
+            }
             How::MayHold => {
-                format!("uses an earlier value of `{export}` that is no longer known, and that may refer to")
+                format!(
+                    "was last deployed with an earlier value of `{export}` that is no longer known, and that may refer to"
+                )
             }
             How::Exports => format!("exports `{export}`, which refers to"),
         };
@@ -420,8 +424,10 @@ impl Dependents {
 
         let list: Vec<String> =
             self.dependents.iter().map(|dependent| dependent.in_words(producer)).collect();
-        let message =
-            format!("{producer} cannot remove what other stacks still use: {}", abridged(&list, 50, "; "));
+        let message = format!(
+            "{producer} cannot delete or replace resources that other stacks still use: {}",
+            abridged(&list, 50, "; ")
+        );
 
         let consumers = self.dependents.iter().map(|dependent| dependent.consumer.clone()).collect();
         let scan = Scan { consumers, ..Scan::default() };
@@ -429,9 +435,8 @@ impl Dependents {
             self.dependents.iter().take(scan::NAMED).map(|dependent| dependent.stacks(producer)).collect();
 
         let hint = format!(
-            "deploy these stacks first, so that they get the new values; in a deploy, `--update-consumers` does that \
-             for stacks that import. Or keep the resource, with the removal policy `Retain` or with `destroy \
-             --retain`. Or destroy the stacks: {}",
+            "deploy these stacks too, so that they get the new values: add `--update-consumers` to your deploy. If \
+             they are no longer needed, destroy them: {}",
             scan::destroy_commands(self.dependents.iter().map(|dependent| &dependent.consumer.key))
         );
         Err(scan::refusal(producer, &scan, message).hint_to_destroy_consumers(hint).detail("chains", chains))

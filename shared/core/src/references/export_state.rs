@@ -254,11 +254,14 @@ pub fn conflicts<'r>(
     taken.sort();
     let Some((_, owner, claimed)) = taken.first() else { return Ok(()) };
     let hint = if *claimed {
-        format!("a run of `{}` is about to export it; rename one of the two exports", owner.stack)
+        format!(
+            "a deploy of `{}` has started, and is about to export that name; rename one of the two exports",
+            owner.stack
+        )
     } else {
         format!(
-            "rename one of the two exports, or remove the export from `{}` first or in the same deploy. If a move of \
-             the export was interrupted, {} undoes it",
+            "rename one of the two exports, or remove the export from `{}` first or in the same deploy. If an \
+             interrupted deploy was moving the export, {} undoes that",
             owner.stack,
             NextCommand::rollback(exporters.into_iter().chain([own]))
         )
@@ -302,14 +305,14 @@ pub(crate) fn recheck_export(
 ) -> Result<()> {
     let why = match producer {
         Producer::NotModified => return Ok(()),
-        Producer::Gone => "cdkd no longer manages the stack",
+        Producer::Gone => "cdkd no longer manages that stack",
         Producer::Now(record) => match record.export(name) {
             Some(now) if strictly_equal(&now, value) => return Ok(()),
-            Some(_) => "its value has changed since it was read",
+            Some(_) => "another deploy changed the value while this one was starting",
             None if record.withdrawing().contains_key(name) => {
-                "a run is removing it, or a destroy failed partway"
+                "a deploy or destroy of that stack has started to remove it"
             }
-            None => "the stack does not export it any more",
+            None => "that stack does not export it any more",
         },
     };
     Err(being_destroyed(key, &[name], why))
@@ -341,7 +344,9 @@ fn being_destroyed(key: &RecordKey, names: &[&ExportName], why: &str) -> Error {
         Code::ProducerBeingDestroyedError,
         format!("{} of {key} cannot be imported: {why}", quoted(names.iter().copied())),
     )
-    .hint("nothing was deployed with it; start the run again once no run of that stack is in progress")
+    .hint(
+        "nothing was deployed with the value; wait until no deploy or destroy of the exporting stack is in progress, \
+         and deploy again")
     .detail("producer", key.stack.as_str())
     .detail("producerRegion", key.region.as_str())
     .detail("exports", names)
@@ -566,8 +571,8 @@ mod tests {
             (Producer::Now(&there), None),
             (Producer::Now(&old), None),
             (Producer::Gone, Some("no longer manages")),
-            (Producer::Now(&withdrawing), Some("is removing it")),
-            (Producer::Now(&changed), Some("has changed")),
+            (Producer::Now(&withdrawing), Some("has started to remove it")),
+            (Producer::Now(&changed), Some("changed the value")),
             (Producer::Now(&plain), Some("does not export it any more")),
         ];
         for (producer, expected) in table {

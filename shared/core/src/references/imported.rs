@@ -58,7 +58,10 @@ impl Imports for Imported {
             Some(found) => found.node(export),
             None => match self.later_exports.get(export) {
                 Some(producer) => Ok(after(producer, export)),
-                None => Err(Error::new(Code::InternalError, format!("export `{export}` was not looked up"))),
+                None => Err(Error::new(
+                    Code::InternalError,
+                    format!("cdkd did not look up the export `{export}` before it needed the value"),
+                )),
             },
         }
     }
@@ -71,7 +74,10 @@ impl Imports for Imported {
             Some(found) => found.node(&read.output),
             None => match self.later_outputs.get(read) {
                 Some(producer) => Ok(after(producer, &read.output)),
-                None => Err(Error::new(Code::InternalError, format!("the {read} was not looked up"))),
+                None => Err(Error::new(
+                    Code::InternalError,
+                    format!("cdkd did not look up the {read} before it needed the value"),
+                )),
             },
         }
     }

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::extract::RecordReferences;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
+use crate::next_command::NextCommand;
 use crate::timestamp::Timestamp;
 use crate::value::strictly_equal;
 
@@ -76,10 +77,13 @@ impl Index {
             // Every greater number is a newer version, however it is written. Anything else never was one.
             if version.as_f64().is_some_and(|version| version > 1.0) {
                 let message = format!(
-                    "the index of exports of {region} has version {version}; this cdkd reads {INDEX_VERSION}"
+                    "cdkd's index of the exports in {region} has version {version}; this cdkd reads {INDEX_VERSION}"
                 );
                 return Err(Error::new(Code::UnsupportedIndexVersion, message)
-                    .hint("a newer tool wrote it: upgrade cdkd; the index was not changed")
+                    .hint(format!(
+                        "a newer version wrote it: upgrade cdkd with {}; the index was not changed",
+                        NextCommand::upgrade()
+                    ))
                     .detail("region", region.as_str()));
             }
             return Ok(ParsedIndex::Corrupt);

@@ -156,7 +156,7 @@ impl PlannedStacks {
         let owner = stacks.first().map(|key| key.stack.as_str()).unwrap_or_default();
         Err(Error::new(
             Code::ExportNameTakenError,
-            format!("several stacks of the run export the same name: {}", abridged(&list, 20, "; ")),
+            format!("several stacks of the deploy export the same name: {}", abridged(&list, 20, "; ")),
         )
         .hint("export names must be unique in a region; rename the duplicates")
         .detail("names", owners.keys().map(|(_, name)| *name).collect::<Vec<_>>())
@@ -219,9 +219,9 @@ impl PlannedStacks {
             }
         };
         let names = names.iter().map(|name| name.as_str());
-        found.map(Some).ok_or_else(|| {
-            missing_output(source, &name.into(), " once this run has deployed it: it will have", names)
-        })
+        found
+            .map(Some)
+            .ok_or_else(|| missing_output(source, &name.into(), " after this deploy: it will have", names))
     }
 }
 
@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(error.code(), Code::ExportNameTakenError);
         assert_eq!(
             error.message(),
-            "several stacks of the run export the same name: `X` by P1 (us-east-1) and P2 (us-east-1); \
+            "several stacks of the deploy export the same name: `X` by P1 (us-east-1) and P2 (us-east-1); \
              `Y` by P1 (us-east-1) and P2 (us-east-1)"
         );
         assert_eq!(error.details()["names"], json!(["X", "Y"]));

@@ -24,9 +24,11 @@ use crate::template::analysis::account_readers::{READ_BY_OTHERS, has_reader_role
 
 /// The field in the metadata of a template with which an app asks for a proxy stack.
 pub const REQUEST: &str = "cdkd:proxy-stack";
+/// What a message says to those who have never heard of a proxy stack.
+pub(super) const ABOUT_PROXY: &str = "That is a small stack of the same name, which cdkd keeps up to date";
 /// What a message says about the end of a proxy stack that an adoption has left.
 pub(super) const HOW_TO_END: &str =
-    "to stop that, set `exports: false` in the template metadata `cdkd:proxy-stack`";
+    "to remove it, set `exports: false` in the template metadata `cdkd:proxy-stack`";
 /// The field in the metadata of a proxy stack that has the state prefix of its installation.
 const MARK: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.
@@ -75,9 +77,9 @@ pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySetti
         }
     };
     let request = request.ok_or_else(|| {
-        let message = format!("the metadata `{REQUEST}` of stack `{}` has an unknown form", template.stack);
+        let message = format!("the metadata `{REQUEST}` of stack `{}` is not valid", template.stack);
         Error::new(Code::InvalidTemplate, message)
-            .hint("it has `exports`, `imports` or both, each true or false")
+            .hint("write an object with `exports`, `imports` or both, each true or false")
     })?;
     Ok(ProxySettings {
         exports: request.exports.unwrap_or(before.exports),
@@ -334,7 +336,7 @@ pub fn refuse(producer: &RecordKey, importers: &Scan) -> Result<()> {
         format!("{producer} cannot change or remove exports that CloudFormation stacks import: {list}");
     let adopt = NextCommand::adopt(importers.consumers.iter().map(|consumer| &consumer.key));
     Err(scan::refusal(producer, importers, message).hint(format!(
-        "remove their `Fn::ImportValue` and deploy them, delete them, or adopt them with {adopt}"
+        "remove the `Fn::ImportValue` from those stacks and deploy them with CloudFormation first, or adopt them with {adopt}"
     )))
 }
 

@@ -131,9 +131,9 @@ pub(crate) fn recheck_source(source: &RecordKey, now: Producer<'_>) -> Result<()
 }
 
 fn source_goes(source: &RecordKey) -> Error {
-    let message = format!("the outputs of {source} cannot be read, because it is being destroyed");
+    let message = format!("the outputs of {source} cannot be read, because that stack is being destroyed");
     Error::new(Code::ProducerBeingDestroyedError, message)
-        .hint("wait until the destroy has ended, and deploy that stack again if it is gone")
+        .hint("wait until the destroy has ended; then deploy that stack again, or remove the `Fn::GetStackOutput` references to it")
 }
 
 /// The stacks that may have got a value of a producer through a read.
@@ -212,7 +212,10 @@ impl<'r> Downstream<'r> {
             self.producer,
             abridged(&names, NAMED, ", ")
         );
-        let hint = format!("deploy these stacks; the next deploy of {} deletes the resources", self.producer);
+        let hint = format!(
+            "deploy these stacks; the next deploy of {} then deletes the old resources",
+            self.producer
+        );
         Err(Error::new(Code::StackHasActiveImportsError, message).hint(hint))
     }
 }

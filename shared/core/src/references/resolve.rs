@@ -123,7 +123,8 @@ impl FoundValue {
         Error::new(
             Code::IntrinsicResolutionRefusalError,
             format!(
-                "output `{name}` of {producer} is a secret that cdkd does not store, so it was available only in the run that created it"
+                "output `{name}` of {producer} is a secret that cdkd does not store, so other stacks could read it \
+                 only during the deploy that created it"
             ),
         )
         .hint(format!(
@@ -310,7 +311,8 @@ impl Resolver {
         let names = quoted(names.iter());
         let own = &self.own;
         let why = error.message();
-        let message = format!("whether {key} exports {names} for {own} cannot be determined: {why}");
+        let message =
+            format!("{own} imports {names}, and cdkd cannot determine whether {key} is the exporter: {why}");
         Error::new(Code::ExportScanIncomplete, message)
             .hint(super::scan::repair_hint(key, error))
             .detail("stack", key.stack.as_str())
@@ -347,24 +349,23 @@ impl Resolver {
 
         let gives_up = |(key, given): &&(RecordKey, ExportName)| given == name && key.region == *region;
         if let Some((key, _)) = self.dropped.iter().find(gives_up) {
-            let message = format!(
-                "{stack} imports `{name}`, which {key} no longer exports once this run has deployed it"
-            );
-            let hint =
-                format!("keep the export in `{}`, or remove the import in the same execution", key.stack);
+            let message =
+                format!("{stack} imports `{name}`, which {key} no longer exports after this deploy");
+            let hint = format!("keep the export in `{}`, or remove the import in the same deploy", key.stack);
             return error.with_message(message).hint(hint);
         }
 
         if let Some(key) = self.unpublished.get(name) {
             return error.hint(format!(
-                "a run of `{}` started to add, change or remove it; wait for that run to finish, or deploy that stack again",
+                "a deploy of `{}` started to add, change or remove the export; wait for it to finish, or deploy that \
+                 stack again if it has stopped",
                 key.stack
             ));
         }
 
         error.hint(
-                "deploy the stack that exports it first, or in the same execution; `Fn::GetStackOutput` reads from \
-                 another region",
+                "deploy the stack that exports it first, or in the same deploy; if that stack is in another region, \
+                 use `Fn::GetStackOutput`",
             ).suggest(name, self.exported.iter())
     }
 }
@@ -401,11 +402,15 @@ pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<Foun
         |why: &str| output_not_found(source, &name.into(), format!("{source} has no output `{name}`: {why}"));
 
     if record.is_being_destroyed() {
-        return Err(unavailable("it is being destroyed, or its destroy failed partway"));
+        return Err(unavailable(
+            "the stack is being destroyed; if the destroy has stopped, deploy that stack again",
+        ));
     }
     let withdrawing = record.withdrawing();
     if withdrawing.contains_key(name) {
-        return Err(unavailable("a run is removing it, or a destroy failed partway"));
+        return Err(unavailable(
+            "a deploy or destroy has started to remove it; if that has stopped, deploy that stack again",
+        ));
     }
 
     let mut outputs = record.outputs();
@@ -447,8 +452,12 @@ fn output_not_found(source: &RecordKey, name: &ExportName, message: String) -> E
 
 /// Returns the error for an `Fn::GetStackOutput` of a stack that has no record and that CloudFormation does not have.
 pub fn no_such_stack(source: &RecordKey, name: &str) -> Error {
-    output_not_found(source, &name.into(), format!("there is no stack {source} to read output `{name}` of"))
-        .hint("deploy that stack first, or in the same execution")
+    output_not_found(
+        source,
+        &name.into(),
+        format!("there is no stack {source}, but `Fn::GetStackOutput` reads its output `{name}`"),
+    )
+    .hint("deploy that stack first, or in the same deploy")
 }
 
 #[cfg(test)]
@@ -591,7 +600,7 @@ mod tests {
         assert_eq!(error.code(), Code::ExportNotFound);
         assert_eq!(
             error.message(),
-            "C imports `X`, which P1 (us-east-1) no longer exports once this run has deployed it"
+            "C imports `X`, which P1 (us-east-1) no longer exports after this deploy"
         );
     }
 
@@ -639,7 +648,12 @@ mod tests {
         // The search also fails if another record has the name, because the broken one may own it.
         let error = resolver.scan([(&p, Ok(&good)), (&q, Err(&broken))]).unwrap_err();
         assert_eq!(error.code(), Code::ExportScanIncomplete);
-        assert!(error.message().contains("whether Q (us-east-1) exports `X`"), "{error}");
+        assert!(
+            error
+                .message()
+                .contains("imports `X`, and cdkd cannot determine whether Q (us-east-1) is the exporter"),
+            "{error}"
+        );
         // If no name is missing, no record is needed.
         let mut none = Resolver::new(&key("C"), [], None, DroppedExports::new());
         assert_eq!(none.scan([(&q, Err(&broken))]), Ok(()));
@@ -754,7 +768,8 @@ mod tests {
             (
                 "Gone",
                 &has,
-                "P (us-east-1) has no output `Gone`: a run is removing it, or a destroy failed partway",
+                "P (us-east-1) has no output `Gone`: a deploy or destroy has started to remove it; if that has stopped, \
+             deploy that stack again",
             ),
             ("X", &producer("P", &[]), "P (us-east-1) has no output `X`: it has none"),
         ];

@@ -126,7 +126,7 @@ impl Scan {
 
     /// Returns the warning that names the records that do not say what their stacks import.
     pub fn warning(&self, producer: &RecordKey) -> Option<String> {
-        cannot_say(&format!("whether these import from {producer}"), &self.cannot_say)
+        cannot_say(&format!("whether these stacks import from {producer}"), &self.cannot_say)
     }
 
     /// Groups the exports by the stack that imports them.
@@ -140,12 +140,14 @@ impl Scan {
 }
 
 /// Returns the warning about records below version 4, if there are any. `subject` is its beginning, such as
-/// "what these import".
+/// "what these stacks import".
 pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
     let names: Vec<String> = records.iter().map(ToString::to_string).collect();
     (!names.is_empty()).then(|| {
         let names = abridged(&names, 20, ", ");
-        format!("{subject} is not known, because they were last deployed before version 4 of the state format: {names}")
+        format!(
+            "{subject} is not known, because they were last deployed before version 4 of the state format: {names}; \
+             deploy them again so that cdkd knows their imports")
     })
 }
 
@@ -189,7 +191,8 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     if !imported.is_empty() && imported.iter().all(|gone| gone.why == Why::Changes) {
         let message = format!("{producer} cannot change exports that other stacks import: {imports}{why}");
         return Err(refusal(producer, scan, message).hint(
-            "deploy these stacks in the same execution, so that they get the new values, or leave out `onExportChange`",
+            "include the importing stacks in this deploy, so that they get the new values, or remove `onExportChange` \
+             from the input of the execution",
         ));
     }
 
@@ -200,22 +203,17 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
 /// Returns the hint that says how to get rid of the consumers.
 fn ways_out(scan: &Scan, intent: Intent<'_>) -> String {
     let commands = destroy_commands(scan.consumers.iter().map(|consumer| &consumer.key));
-    let mut hint = format!(
-        "either destroy the consumers first: {commands}; \
-         or remove their `Fn::ImportValue`, deploy them, and start this run again"
-    );
-
-    if let Intent::Withdraw(_) = intent {
-        hint.push_str(
-            " (you can also deploy the consumers in the same run, if they drop the import or need the new value; \
-             `--update-consumers` does that for new values, and `--retire-exports` keeps a removed export for them)",
-        );
+    match intent {
+        Intent::Destroy => format!(
+            "destroy the consumers first: {commands}; or remove their `Fn::ImportValue`, and deploy them first. There is \
+             no way to force it"
+        ),
+        Intent::Withdraw(_) => format!(
+            "deploy the importing stacks in the same run, without the import or with `--update-consumers` for a new value; \
+             `--retire-exports` keeps a removed export until they drop it. If they are no longer needed, destroy them \
+             first: {commands}"
+        ),
     }
-
-    hint.push_str(
-        ". There is no way to force it; a reference with `Fn::GetStackOutput` would not block this",
-    );
-    hint
 }
 
 /// Returns the commands that destroy stacks, one for each region.
@@ -246,7 +244,9 @@ fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
         Why::NotExported => format!("`{name}` is no longer exported"),
         Why::Moves => format!("`{name}` moves to another nested stack, or to its parent"),
         Why::Names(id) => format!("`{name}` refers to `{id}`, which is replaced or deleted"),
-        Why::Changes => format!("the value of `{name}` changes, which `onExportChange` of this run forbids"),
+        Why::Changes => format!(
+            "the value of `{name}` changes, and `onExportChange` in the input of the execution forbids that"
+        ),
     }
 }
 
@@ -331,8 +331,8 @@ pub fn check_locks<'r>(
         if key == producer || lock.execution().is_some() || now > lock.expires_at() + SKEW {
             continue;
         }
-        let why = format!("`{}`, another tool, is working on {key}", lock.owner());
-        return Err(undetermined(producer, key, &why).hint("start the run again once that tool is done"));
+        let why = format!("another tool (`{}`) has locked {key}, and may be adding an import", lock.owner());
+        return Err(undetermined(producer, key, &why).hint("run the command again once that tool is done"));
     }
     Ok(())
 }
@@ -347,7 +347,10 @@ pub(crate) fn repair_hint(key: &RecordKey, cause: &Error) -> String {
     match cause.hint_text() {
         Some(hint) => format!("{hint}. Then run this command again"),
         None => {
-            format!("repair the record with {}, and run this command again", NextCommand::restore_state(key))
+            format!(
+                "repair the state of that stack with {}, and run this command again",
+                NextCommand::restore_state(key)
+            )
         }
     }
 }
@@ -355,7 +358,7 @@ pub(crate) fn repair_hint(key: &RecordKey, cause: &Error) -> String {
 fn undetermined(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,
-        format!("whether {key} imports from {producer} cannot be determined: {why}"),
+        format!("cdkd has to know whether {key} imports from {producer}, and cannot determine that: {why}"),
     )
     .detail("stack", key.stack.as_str())
     .detail("region", key.region.as_str())
@@ -479,9 +482,9 @@ mod tests {
             (
                 vec![withdrawal("X", Why::Changes), withdrawal("X", Why::Names("Q".into()))],
                 "P (us-east-1) cannot remove",
-                "no way to force",
+                "`--update-consumers`",
             ),
-            (vec![], "P (us-east-1) cannot remove", "no way to force"),
+            (vec![], "P (us-east-1) cannot remove", "`--update-consumers`"),
         ];
         for (withdrawals, message, hint) in table {
             let error = refuse(&key("P"), &scan, Intent::Withdraw(&withdrawals)).unwrap_err();
@@ -556,7 +559,7 @@ mod tests {
         assert!(
             scan.warning(&key("P"))
                 .unwrap()
-                .ends_with("version 4 of the state format: V1 (us-east-1), V3 (us-east-1)")
+                .contains("version 4 of the state format: V1 (us-east-1), V3 (us-east-1); deploy them")
         );
         assert_eq!(Scan::default().warning(&key("P")), None);
     }
@@ -590,7 +593,7 @@ mod tests {
         let error = refuse(&key("P"), &scan, Intent::Destroy).unwrap_err();
         insta::assert_snapshot!(error, @r#"
         StackHasActiveImportsError: P (us-east-1) cannot be destroyed while other stacks import from it: Jobs (us-east-1) imports `X`; Web (us-east-1) imports `X`, `Y`
-        hint: either destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`; or remove their `Fn::ImportValue`, deploy them, and start this run again. There is no way to force it; a reference with `Fn::GetStackOutput` would not block this
+        hint: destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`; or remove their `Fn::ImportValue`, and deploy them first. There is no way to force it
         "#);
         assert_eq!(
             error.details()["consumers"][2],

@@ -223,7 +223,8 @@ impl Remains {
         let message = format!(
             "`{stranger}` is still managed by the CloudFormation stack `{name}`, but is no longer part of that stack in the app"
         );
-        let hint = "if it has moved to another stack, move it back; if its delete is pending, deploy the app once more";
+        let hint = "if you moved the resource to another stack, move it back; if you removed it, deploy the app once more to \
+             delete it. Then release again";
         Err(Error::new(Code::CannotRelease, message).hint(hint))
     }
 

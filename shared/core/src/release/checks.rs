@@ -45,23 +45,27 @@ pub fn check_releasable(
             };
             if let Some(name) = record.retired_exports().keys().next() {
                 return refuse(
-                    format!("its export `{name}` is retired, and would be removed"),
+                    format!(
+                        "its export `{name}` is retired: it has left the app, and CloudFormation would remove it \
+                         although stacks may still import it"
+                    ),
                     "remove the import from the stacks that still use it and deploy them, and then deploy this stack",
                 );
             }
             let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
             if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
                 return refuse(
-                    format!("the move of `{moving}` is not finished"),
-                    "finish the move, or undo it: deploy the app first",
+                    format!("the move of `{moving}` is not finished: an earlier deploy stopped partway"),
+                    "deploy the app first, which finishes the move; then release again",
                 );
             }
             if let Some((address, property)) = fixed_by_kept_attribute(record) {
                 return refuse(
                     format!(
-                        "{property} of `{address}` has an attribute that cdkd keeps in Secrets Manager, and could replace the resource there"
+                        "CloudFormation might replace `{address}`: its {property} comes from a secret attribute of \
+                         another resource, which CloudFormation would see as a changed value"
                     ),
-                    "write the value that the resource has into the app, and deploy that first",
+                    "set that property to its current value in the app, deploy, and release again",
                 );
             }
             let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
@@ -70,13 +74,13 @@ pub fn check_releasable(
                 None => Some("the last successful deploy did not have this nested stack".to_owned()),
             };
             if let Some(why) = difference {
-                return refuse(why, "deploy the app with cdkd first");
+                return refuse(why, "deploy the app with cdkd first, and release again");
             }
             // A macro may add any export, so the template alone does not tell.
             if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
                 return refuse(
                     format!("its template no longer has the export `{name}`, which would be removed"),
-                    "deploy the app with cdkd first",
+                    "deploy the app with cdkd first, and release again",
                 );
             }
         }
@@ -99,9 +103,11 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
         })
     };
     let Some((name, _)) = holds::of(record).into_iter().find(is_old) else { return Ok(()) };
-    let message =
-        format!("{key} cannot go back to CloudFormation, because it still uses an earlier value of `{name}`");
-    Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first"))
+    let message = format!(
+        "{key} cannot go back to CloudFormation, because it still uses an earlier value of `{name}`, an export \
+             that has changed since"
+    );
+    Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first, and release again"))
 }
 
 /// Returns why custom resources may not be created a second time: the handler is known to do harm, or its value
@@ -134,10 +140,11 @@ pub fn obstacles_of_handlers(
             }
 
             let flag = format!("--recreate {}", quoted(&resource.name));
-            let accept = format!("add `{flag}` to accept that it is created again");
+            let accept = format!("add `{flag}` to accept that the custom resource is created again");
             if second_create(state.type_name(), state.properties()) == SecondCreate::Harmful {
                 let message = format!(
-                    "CloudFormation would create `{}` ({}) a second time, which may fail, or overwrite or delete data",
+                    "CloudFormation cannot import custom resources, and would create `{}` ({}) a second time, which \
+                     may fail, or overwrite or delete data",
                     resource.name,
                     state.type_name()
                 );
@@ -168,7 +175,8 @@ pub fn obstacles_of_servers(plan: &HandBack, accepted: &[String]) -> Vec<Error> 
             continue;
         }
         let message = format!(
-            "the servers of `{}` would get different user data, which contains the name of the stack, so AWS may replace or restart them",
+            "the servers of `{}` would get different user data after the release, because the stack name in it \
+             changes. AWS may then replace or restart them",
             resource.name
         );
         let flag = format!("--recreate {}", quoted(&resource.name));
@@ -192,7 +200,8 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, other_way: &st
     }
 
     let message = format!(
-        "CloudFormation would call the handler of `{logical_id}` of {stack} again, and a different value {consequence}"
+        "CloudFormation would create the custom resource `{logical_id}` of {stack} again. If that returns another \
+         value, the value {consequence}"
     );
     let literal = match value {
         Some(value) if !is_secret => value.to_string(),
@@ -232,7 +241,7 @@ fn difference(
     };
     let mut states = record.resource_states().filter(|(address, _)| !has_transform && !is_left_over(address));
     if let Some((address, _)) = states.find(|(address, state)| !is_declared(address, state.type_name())) {
-        return Some(format!("its last successful deploy did not have `{address}`"));
+        return Some(format!("its last successful deploy did not have `{address}`, which the stack has now"));
     }
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
@@ -243,7 +252,9 @@ fn difference(
         return Some(format!("a failed or unfinished deploy replaced `{address}`"));
     }
     if let Some(address) = required_resources(template).find(|address| record.view(address).is_none()) {
-        return Some(format!("it no longer has `{address}`, which CloudFormation would create"));
+        return Some(format!(
+            "it no longer has `{address}`, which CloudFormation would create from the last deployed template"
+        ));
     }
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
     let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();

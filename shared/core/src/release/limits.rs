@@ -47,8 +47,9 @@ pub(crate) fn check_length(key: &RecordKey, template: &Value) -> Result<()> {
         return Ok(());
     }
 
-    let message =
-        format!("{key} needs a template of {length} bytes, and CloudFormation takes {LONGEST_TEMPLATE}");
+    let message = format!(
+        "{key} needs a template of {length} bytes, and CloudFormation takes at most {LONGEST_TEMPLATE}"
+    );
     Err(Error::new(Code::CannotRelease, message).hint("move some of its resources to another stack first"))
 }
 
@@ -58,7 +59,7 @@ pub(crate) fn check_counts(key: &RecordKey, template: &Value) -> Result<()> {
         let count = template[section].as_object().map_or(0, serde_json::Map::len);
         if count > most {
             let message =
-                format!("{key} has {count} entries in `{section}`, and CloudFormation takes {most}");
+                format!("{key} has {count} entries in `{section}`, and CloudFormation takes at most {most}");
             return Err(
                 Error::new(Code::CannotRelease, message).hint("move some of them to another stack first")
             );

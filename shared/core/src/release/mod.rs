@@ -199,7 +199,8 @@ pub fn policy_after_release(template: &Value) -> Result<String> {
     protecting(&protected, &others).ok_or_else(|| {
         let count = protected.len();
         let message = format!(
-            "no stack policy of {LONGEST_POLICY} characters can name the {count} protected resources"
+            "the stack's {count} protected resources need a stack policy in CloudFormation, and their logical ids do \
+             not fit into its limit of {LONGEST_POLICY} characters"
         );
         Error::new(Code::CannotRelease, message).hint("move some of them to another stack first")
     })
@@ -270,10 +271,11 @@ pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
         return Ok(());
     };
     let message = format!(
-        "{root} would get another `AWS::StackId`, and passes it to the nested stack `{logical_id}`, where it may replace resources"
+        "{root} would get another `AWS::StackId` in CloudFormation. It passes that id to the nested stack \
+         `{logical_id}`, where the change may replace resources"
     );
     Err(Error::new(Code::CannotRelease, message)
-        .hint("write the current id into the app as a string, and deploy that first"))
+        .hint("write the current stack id into the app as a string, deploy, and release again"))
 }
 
 fn hand_back_all(
@@ -325,7 +327,8 @@ fn too_deep(key: &RecordKey) -> Error {
         "{key} is nested in another nested stack, and CloudFormation can import only one level of nested stacks"
     );
     Error::new(Code::CannotRelease, message).hint(format!(
-        "let cdkd forget the whole stack with {}, and import its resources with `cdk import`",
+        "run {}, which deletes no resource and ends cdkd's management of the whole stack; then import its resources \
+         with `cdk import`",
         NextCommand::destroy([key]).retaining_all()
     ))
 }
@@ -361,7 +364,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
     if state.is_unfinished() {
         return refused(
             format!("`{logical_id}` of {key} is not complete, because a deploy was interrupted"),
-            "deploy the app once more with cdkd",
+            "deploy the app once more with cdkd, and release again",
         );
     }
     if Address::from_state(state) == Some(place) {
@@ -372,7 +375,9 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
     }
     if type_name == WAIT_CONDITION {
         return refused(
-            format!("CloudFormation would wait for the signals of `{logical_id}` of {key} again"),
+            format!(
+                "CloudFormation cannot import the wait condition `{logical_id}` of {key}, and would wait for its signals again"
+            ),
             "remove the wait condition from the app, and deploy it once more with cdkd",
         );
     }
@@ -383,9 +388,10 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         }
         return refused(
             format!(
-                "`{logical_id}` of {key} is still managed by the CloudFormation stack `{stack}` as `{former}`, and cannot move there"
+                "`{logical_id}` of {key} is still managed by the CloudFormation stack `{stack}` as `{former}`, and \
+                 CloudFormation cannot move it to its new place in the app"
             ),
-            "move it back to that stack and that logical id first",
+            "move it back to that stack and that logical id in the app, deploy, and release again",
         );
     }
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
@@ -839,7 +845,7 @@ mod tests {
     #[test]
     fn what_cloudformation_could_not_manage_stays_with_cdkd() {
         for (type_name, part) in
-            [("AWS::DocDB::DBCluster", "nor move it"), (WAIT_CONDITION, "signals of `R`")]
+            [("AWS::DocDB::DBCluster", "nor move it"), (WAIT_CONDITION, "the wait condition `R`")]
         {
             let error = plan(&[("R", type_name, "r", json!({}))], &json!({})).unwrap_err();
             assert!(error.code() == Code::CannotRelease && error.message().contains(part), "{error}");

@@ -112,7 +112,8 @@ impl Imports<'_> {
         for name in &live.withheld {
             let revert = NextCommand::revert_drift([self.key]);
             let message = format!(
-                "the import would overwrite {name} of `{logical_id}` of {}: it was changed outside of the app, to a value that may be a secret and cannot stand in a template",
+                "importing `{logical_id}` of {} into CloudFormation would overwrite its {name}, which was changed \
+                 outside of the app. The new value may be a secret, so cdkd does not copy it into a template",
                 self.key
             );
             self.obstacles.push(
@@ -156,11 +157,11 @@ impl Imports<'_> {
 
         if would_replace || !import_ignores(&schema.type_name, name) {
             let message = format!(
-                "{name} of `{logical_id}` of {} has a secret to which the template of an import cannot refer",
+                "{name} of `{logical_id}` of {} has a secret that CloudFormation could not resolve when it imports the resource",
                 self.key
             );
             self.obstacles.push(Error::new(Code::CannotRelease, message).hint(
-                "pass it as a dynamic reference to Secrets Manager in this account and region, and deploy that first",
+                "pass the secret as a dynamic reference to Secrets Manager in this account and region, deploy, and release again",
             ));
         } else if schema.required.iter().any(|required| required == name) {
             edit_strings(&mut properties[name], &mut |text| {
@@ -182,7 +183,8 @@ impl Imports<'_> {
 
         if names_own_stack && schema.create_only.iter().any(|path| path.top() == "UserData") {
             let message = format!(
-                "`{logical_id}` of {} needs other user data, which names the stack of the app, and a release cannot replace it",
+                "`{logical_id}` of {} needs other user data in CloudFormation, because the stack name in it changes. \
+                 That would replace the resource, which a release cannot do",
                 self.key
             );
             let hint = "deploy the app with a launch template first; CDK writes one with the feature flag \
@@ -213,10 +215,13 @@ impl Imports<'_> {
             let mut fixed = schema.create_only.iter().filter(|path| path.top() == name);
             if fixed.any(|path| path.first(state.properties()).is_some_and(has_old_id)) {
                 let message = format!(
-                    "CloudFormation would replace resources of {}, because {name} of `{logical_id}` gets another `AWS::StackId`",
+                    "CloudFormation would replace `{logical_id}` of {}: its {name} depends on `AWS::StackId`, which \
+                     changes when the stack is released",
                     self.key
                 );
-                let hint = "write the current value into the app, and deploy that first";
+                let hint = format!(
+                    "set {name} to its current value as a literal in the app, deploy, and release again"
+                );
                 self.obstacles.push(Error::new(Code::CannotRelease, message).hint(hint));
             }
         }
@@ -302,7 +307,10 @@ mod tests {
             .with_model(arguments("hunter2"));
 
         let refusal = job.plan().unwrap_err();
-        assert!(refusal.contains("overwrite DefaultArguments") && !refusal.contains("hunter2"), "{refusal}");
+        assert!(
+            refusal.contains("overwrite its DefaultArguments") && !refusal.contains("hunter2"),
+            "{refusal}"
+        );
     }
 
     #[test]

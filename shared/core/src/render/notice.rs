@@ -80,7 +80,8 @@ impl Notice {
     pub fn for_lost_record(lost: &LostRecord) -> Self {
         let key = &lost.key;
         let title = cut(&format!("The state record of {} is lost", key.stack), TITLE);
-        let facts = format!("Runs are refused, because {}.", lost.loss.describe(key));
+        let facts =
+            format!("cdkd refuses to deploy or destroy the stack, because {}.", lost.loss.describe(key));
         let step = lost.loss.hint(key);
         let chat = json!({
             "version": "1.0",

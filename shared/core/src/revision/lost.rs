@@ -50,7 +50,9 @@ impl Loss {
             format!("{} restores the last version that cdkd wrote", NextCommand::restore_state(key));
         match self {
             Self::Damaged => restore,
-            Self::Missing => format!("{restore}; to let cdkd forget the stack instead, add `--accept`"),
+            Self::Missing => {
+                format!("{restore}; if the stack is gone and cdkd should forget it, add `--accept`")
+            }
             Self::OfAnotherStack | Self::Older => {
                 format!("{restore}; to keep the current record instead, add `--accept`")
             }
@@ -75,7 +77,7 @@ pub fn without_state_bucket() -> String {
 pub fn missing_bucket_hint(bucket: &str) -> String {
     let purposes = ["runs", "uploads", "responses", "assets"];
     if purposes.iter().any(|purpose| bucket.starts_with(&format!("cdkd-{purpose}-"))) {
-        return format!("run {}, or correct the bucket's name", NextCommand::bootstrap(None));
+        return format!("run {} to create cdkd's buckets", NextCommand::bootstrap(None));
     }
     without_state_bucket()
 }

@@ -82,7 +82,12 @@ impl RevisionSource {
                 if Digest::of(body) != *digest {
                     return Err(self.mismatch("it was changed after it was written"));
                 }
-                format::read(body).map_err(|why| why.into_error(&format!("`{place}`"), "deploy the app"))
+                format::read(body).map_err(|why| {
+                    why.into_error(
+                        &format!("`{place}`"),
+                        "deploy the stack's app, which saves its template again",
+                    )
+                })
             }
             Kind::KeptTemplates { settings, paths, is_changed } => {
                 let mut revision = (**settings).clone();
@@ -97,7 +102,9 @@ impl RevisionSource {
                     let template = match kept.and_then(|body| parse_document(body).ok()) {
                         Some(template) => template.into(),
                         None if *is_changed => {
-                            return Err(self.mismatch("another tool has changed the record since"));
+                            return Err(
+                                self.mismatch("another tool has changed the state of the stack since")
+                            );
                         }
                         None => return Err(self.none(OF_ANOTHER_TOOL)),
                     };
@@ -116,7 +123,7 @@ impl RevisionSource {
     fn none(&self, why: &str) -> Error {
         let error = Error::new(Code::StackNotFound, format!("cdkd has no template of {}: {why}", self.key));
         error.hint(format!(
-            "deploy its app with cdkd first; {} lists all stacks with their regions",
+            "deploy its app with cdkd first; if you meant another stack, {} lists all stacks with their regions",
             NextCommand::status()
         ))
     }
@@ -134,9 +141,7 @@ impl Kind {
             return Self::Nowhere(OF_ANOTHER_TOOL);
         };
         match deploy.revision {
-            _ if deploy.is_dissolving => {
-                Self::Nowhere("it is pruned, or its resources have moved to other stacks")
-            }
+            _ if deploy.is_dissolving => Self::Nowhere("the stack has left its app, and is being removed"),
             // A record whose checksum does not match was written by another tool or an earlier cdkd, so the
             // revision may no longer describe it.
             Some(digest)

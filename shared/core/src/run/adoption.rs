@@ -232,7 +232,7 @@ impl<'d> StackSurvey<'d> {
             Err(error) => return error,
         };
         no_identifier(&self.qualified(&step.id), &step.type_name, physical_id).hint(
-            "remove it from the stack with `DeletionPolicy: Retain`, or leave the stack with CloudFormation",
+            "give the resource `DeletionPolicy: Retain`, remove it from the stack with `cdk deploy`, and adopt the stack again",
         )
     }
 
@@ -327,8 +327,9 @@ fn remains(step: &Step) -> bool {
 
 fn no_room_for_probes(key: &RecordKey) -> Error {
     let message = format!(
-        "{key} has {MOST_RESOURCES} resources, and the adoption has to add one more to read the attributes of its custom resources"
+        "{key} has {MOST_RESOURCES} resources, which is CloudFormation's limit. The adoption needs room for one \
+         temporary resource, to read the attributes of custom resources"
     );
     Error::new(Code::CannotAdopt, message)
-        .hint("remove one with `cdk deploy` first; `--no-version-reporting` removes `CDKMetadata`")
+        .hint("remove one resource, and adopt the stack again; `cdk deploy --no-version-reporting` removes `CDKMetadata`")
 }

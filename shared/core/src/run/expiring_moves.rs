@@ -65,7 +65,7 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
 
 /// Returns an error for each resource that is imported into a stack which expires, or moves there from one that does not.
 pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
-    let hint = "remove the expiry with `--expire-in never`, or put the resource into another stack";
+    let hint = "deploy with `--expire-in never` to remove the expiry, or put the resource into another stack";
     let lasts =
         |stack: &&UnplannedStack| stack.record.deploy().is_none_or(|deploy| deploy.expires_at.is_none());
     let mut errors = Vec::new();
@@ -76,13 +76,15 @@ pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
             moves.iter().filter(|moved| moved.enters(key) && !moved.leaves(key)).filter(is_lasting)
         {
             let message = format!(
-                "`{from}` cannot move to {key}, because it would be destroyed when that stack expires"
+                "`{from}` cannot move to {key}, because that stack is set to expire, and the resource would then be \
+                 destroyed with it"
             );
             errors.push(Error::new(Code::CannotMove, message).hint(hint));
         }
         for id in stack.existing.keys().filter(|id| stack.record.view(id).is_none()) {
             let message = format!(
-                "{key} cannot take over `{id}`, because it would be destroyed when that stack expires"
+                "{key} cannot adopt the existing resource `{id}`, because the stack is set to expire, and the resource \
+                 would then be destroyed with it"
             );
             errors.push(Error::new(Code::CannotAdopt, message).hint(hint));
         }

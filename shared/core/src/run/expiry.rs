@@ -75,12 +75,12 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
         return Some("it has termination protection".to_owned());
     }
     if deploy.is_staged {
-        return Some("its last deploy has not finished watching its alarms".to_owned());
+        return Some("its last deploy has not finished monitoring its rollback alarms".to_owned());
     }
     if let Some((id, _)) =
         record.resource_states().find(|(_, state)| state.is_imported() && is_deleted(state))
     {
-        return Some(format!("`{id}` was imported into it"));
+        return Some(format!("the existing resource `{id}` was imported into it"));
     }
 
     let scanned = readers::check_complete(key, records)

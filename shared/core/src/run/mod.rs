@@ -247,6 +247,15 @@ pub fn read<D: Document>(key: &str, body: &[u8], expected: Option<&Digest>) -> R
     parse(key, body)
 }
 
+/// Returns the error for a step that asks for a stack which the documents of its run do not have.
+pub(crate) fn unknown_stack(key: &RecordKey) -> Error {
+    Error::new(
+        Code::InvalidState,
+        format!("cdkd started a step for {key}, which is not among the stacks of this run"),
+    )
+    .hint("run the command again; if the error returns, report it as a bug of cdkd")
+}
+
 /// Checks that a document is still the one that an earlier step wrote.
 ///
 /// # Errors
@@ -255,8 +264,8 @@ pub fn check(key: &str, body: &[u8], expected: Option<&Digest>) -> Result<()> {
     if expected == Some(&Digest::of(body)) {
         return Ok(());
     }
-    Err(Error::new(Code::RunDocumentChanged, format!("the run's document `{key}` was changed since"))
-        .hint("start a new run, and check who can write to the runs bucket: only cdkd's functions should")
+    Err(Error::new(Code::RunDocumentChanged, format!("cdkd's working file `{key}` in S3 was changed while this run was in progress"))
+        .hint("run the command again, and check who can write to the bucket `cdkd-runs-*`: only cdkd's functions should")
         .detail("document", key))
 }
 
@@ -272,13 +281,10 @@ pub fn read_own<D: Document>(key: &str, body: &[u8], run: &Run) -> Result<Option
 fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
     D::decode(body).map_err(|unreadable| {
         let Unreadable::Malformed(error) = &unreadable else {
-            return unreadable.into_error(&format!("the run's document `{key}`"), "");
+            return unreadable.into_error(&format!("cdkd's working file `{key}` in S3"), "");
         };
-        Error::new(
-            Code::InvalidState,
-            format!("the run's document `{key}` does not have the documented form: {error}"),
-        )
-        .hint("start a new run; cdkd may have been upgraded while this one was in progress")
+        Error::new(Code::InvalidState, format!("cdkd's working file `{key}` in S3 cannot be parsed: {error}"))
+            .hint("run the command again; this can happen if cdkd is upgraded during a deploy")
     })
 }
 

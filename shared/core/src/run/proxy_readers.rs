@@ -37,7 +37,7 @@ impl UnplannedStack {
                 None => "is removed".to_owned(),
                 Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,
                 Some(entry) if is_secret(entry) || !settings.exports => {
-                    "is removed from the proxy stack".to_owned()
+                    "is no longer shared with CloudFormation".to_owned()
                 }
                 Some(_) => match (named(&removed), named(&at_risk)) {
                     (Some(id), _) => format!("refers to `{id}`, which is replaced or deleted"),
@@ -46,7 +46,8 @@ impl UnplannedStack {
                 },
             };
             warnings.push(format!(
-                "the output `{name}` of {} {outcome}; CloudFormation stacks may read it, and keep the old value until they are updated",
+                "the output `{name}` of {} {outcome}; CloudFormation stacks may read it, and keep the old value until \
+                 you update them",
                 self.key()
             ));
         }

@@ -47,7 +47,9 @@ impl UnplannedStack {
         let entries = planned.parts.values().flat_map(|part| &part.listing.entries);
         let secrets = entries.filter(|(_, entry)| settings.exports && entry.export && is_secret(entry));
         planned.plan.warnings.extend(secrets.map(|(name, _)| {
-            format!("CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret")
+            format!(
+                "CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret; if they need \
+                 it, export the ARN of the secret instead")
         }));
         let of_readers = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
         planned.plan.warnings.extend(of_readers);
@@ -86,7 +88,8 @@ impl Plan {
 
 /// Returns the error for an adoption whose proxy stack would have to keep an output with a secret.
 pub fn secret_in_use(stack: &str, output: &str) -> Error {
-    let message = format!("other stacks use the output `{output}` of {stack}, which contains a secret");
+    let message =
+        format!("CloudFormation stacks use the output `{output}` of {stack}, which contains a secret");
     Error::new(Code::CannotAdopt, message)
         .hint("cdkd does not share secrets with CloudFormation stacks: adopt those stacks too, or output the ARN of the secret instead")
 }

@@ -100,26 +100,26 @@ impl<'p> Pruning<'p> {
         let renamed = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);
         let mut reason = is_destroyed.then_some(StackReason::Leaving);
         let outcome = if is_destroyed {
-            "it is destroyed".to_owned()
+            "this deploy destroys the stack".to_owned()
         } else if let Some(new) = renamed
             && self.has_auto_moves
             && successor.is_none()
         {
             reason = Some(StackReason::MoveSource);
-            format!("it is removed once its resources have moved to `{new}`")
+            format!("the stack is removed once its resources have moved to `{new}`")
         } else if let Some((new, _)) = successor {
             format!(
-                "it is kept, because its resources may belong to the new stack {new}, which is not selected"
+                "the stack is kept, because its resources may belong to the new stack {new}, which is not selected"
             )
         } else if of_stage.is_empty() {
             format!(
-                "it is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
+                "the stack is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
                 NextCommand::destroy([key])
             )
         } else if let Some(new) = renamed {
             format!("if it was renamed to `{new}`, add `--moves auto` to this deploy to keep its resources")
         } else {
-            "`--prune` destroys it".to_owned()
+            "the stack stays deployed; `--prune` destroys it".to_owned()
         };
         Some(Decision {
             notice: format!("the app `{}` no longer has {key}: {outcome}", self.name),

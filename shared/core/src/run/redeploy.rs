@@ -25,8 +25,8 @@ pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option
     if deployed.is_some_and(|deployed| deployed.clone().encode().digest == *repeated) {
         return Ok(());
     }
-    let message = format!("another run changed {key} after this run read its saved template");
-    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("start the run again"), key))
+    let message = format!("another deploy changed {key} while this one was starting");
+    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key))
 }
 
 /// Returns what [`StackConfig::expected_revision`] is for a record.
@@ -42,8 +42,8 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
     if config.expected_revision.as_ref().is_none_or(|expected| *expected == named_revision(record)) {
         return Ok(());
     }
-    let message = format!("another run deployed {key} after this run read its state");
-    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("start the run again"), key))
+    let message = format!("another deploy changed {key} while this one was starting");
+    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key))
 }
 
 impl UnplannedStack {
@@ -71,12 +71,12 @@ impl UnplannedStack {
         let Some((step, change)) = found else { return Ok(()) };
 
         let message = format!(
-            "the drift of {} cannot be reverted without a full deploy, because that would also change {change} of `{}`",
+            "the drift of {} was not reverted: the revert would also change {change} of `{}`, which has not drifted",
             self.key(),
             step.id
         );
         Err(Error::new(Code::RevisionMismatch, message)
-            .hint("deploy its app, which shows these changes and also reverts the drift"))
+            .hint("deploy the app instead; that shows this change first, and also reverts the drift"))
     }
 
     /// Refuses to give up a leftover if the run would also put other values into use, such as a new one of an SSM parameter.
@@ -92,11 +92,12 @@ impl UnplannedStack {
         let Some((step, change)) = found else { return Ok(()) };
 
         let message = format!(
-            "{} cannot stop tracking a resource whose delete failed, because that would also change {change} of `{}`",
+            "cdkd cannot stop managing the resource of {} whose delete failed. To do so it redeploys the stack, and \
+             that would also change {change} of `{}`",
             self.key(),
             step.id
         );
-        Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this again"))
+        Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))
     }
 
     /// Takes the leftovers out of the plan of a run that is not meant to delete them.
@@ -165,11 +166,11 @@ impl UnplannedStack {
             Code::RevisionMismatch
         };
         let why = if deploy.resources.contains_key(&step.id) {
-            format!("a condition has changed, so that `{}` would be removed", step.id)
+            format!("a condition has changed, and `{}` would be removed", step.id)
         } else {
-            format!("its last successful deploy did not have `{}`", step.id)
+            format!("its last successful deploy did not have `{}`, which would be removed", step.id)
         };
-        let message = format!("{} cannot be redeployed, because {why}", self.key());
-        Err(Error::new(code, message).hint("deploy its app first"))
+        let message = format!("{} cannot be redeployed from its saved template, because {why}", self.key());
+        Err(Error::new(code, message).hint("deploy the app of that stack first, and run this command again"))
     }
 }

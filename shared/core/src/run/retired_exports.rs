@@ -203,15 +203,18 @@ impl UnplannedStack {
                 if let Some(obstacle) = obstacle
                     .or(has_output.then(|| "the template has an output with the same name".to_owned()))
                 {
-                    let message =
-                        format!("{key} cannot keep the export `{name}` for {importers}, because {obstacle}");
+                    let message = format!(
+                        "{key} cannot keep the export `{name}` for {importers} after it has left the app, because {obstacle}"
+                    );
                     return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
                         "give the new resource or output another logical id, or wait until these stacks no longer import the export",
                     ));
                 }
 
                 plan.warnings
-                    .push(format!("the export `{name}` of {key} is retired, and stays for {importers}"));
+                    .push(format!(
+                        "the export `{name}` of {key} is retired, and stays for {importers}; a deploy removes it once \
+                         no stack imports it"));
                 plan.retired.insert(name.clone(), ids);
             }
         }
@@ -222,7 +225,8 @@ impl UnplannedStack {
             .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| path.join(own.as_str())));
         if let Some(address) = to_forget.into_iter().find(|address| kept.contains(address)) {
             let message = format!(
-                "cdkd cannot stop managing `{address}` of {key}, because a retired export still needs it"
+                "cdkd cannot stop managing `{address}` of {key}, because an export that has left the app still refers \
+                 to it, and other stacks import that export"
             );
             return Err(Error::new(Code::StackHasActiveImportsError, message)
                 .hint("first remove the import from the stacks that use the export, and deploy them"));
@@ -231,7 +235,8 @@ impl UnplannedStack {
         if !kept.is_empty() {
             let kept = kept.join(", ");
             plan.warnings.push(format!(
-                "retired exports of {key} keep {kept}; the next deploy removes them once no stack imports these exports"
+                "retired exports of {key} keep {kept} deployed: the exports have left the app, but other stacks still \
+                 import them. Once no stack does, the next deploy removes the exports and these resources"
             ));
         }
         Ok(())
@@ -300,9 +305,11 @@ impl UnplannedStack {
             let key = self.key();
             let producer = &found.producer;
             let message =
-                format!("{key} cannot add an import of `{name}`, because {producer} has retired that export");
+                format!(
+                    "{key} cannot add an import of `{name}`, because {producer} has retired that export: it has left \
+                     the app, and stays only for the stacks that already import it");
             Error::new(Code::ExportNotFound, message)
-                .hint("import the export that replaces it")
+                .hint("import another export, or add this one to the app again")
                 .detail("export", name.as_str())
         });
         Error::all(errors.collect())

@@ -68,9 +68,11 @@ fn original_value(name: &str, recorded: &Value, deployed: &Revision, template: &
 
     let compares_it = |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
     if compares_it(before) && !compares_it(template) {
-        let message =
-            format!("the previous value of parameter `{name}` may be masked, and a condition depended on it");
-        let hint = format!("give its value once, with `--parameters STACK:{name}=VALUE`");
+        let message = format!(
+            "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
+                 value may have been masked as a secret"
+        );
+        let hint = format!("pass the value in this deploy, with `--parameters STACK:{name}=VALUE`");
         return Err(Error::new(Code::InvalidParameter, message).hint(hint));
     }
     Ok(recorded.clone())

@@ -59,9 +59,13 @@ impl Obstacle {
     /// Says what people can do, for the report.
     pub const fn remedy(self) -> &'static str {
         match self {
-            Self::Name => "give it another name in the template, and deploy",
-            Self::Identifier => "replace the resource with one that has another name",
-            Self::CreateOnly => "deploy the stack with a template that refers to the secret",
+            Self::Name => "the secret is part of a name; change that name in the template, and deploy",
+            Self::Identifier => {
+                "the secret is part of a physical id; replace the resource with one that has another name"
+            }
+            Self::CreateOnly => {
+                "use a dynamic reference to the secret for this property in the app, and deploy"
+            }
             Self::InApp => {
                 "use a dynamic reference to the secret in the app, or let the custom resource's handler respond with \
                  `NoEcho`, and deploy"

@@ -431,7 +431,10 @@ impl Report {
             let order = self.order();
             let mut error = Error::new(Code::ScrubIncomplete, message);
             if order.len() > 1 {
-                error = error.hint(format!("examine them in this order: {}", abridged(&order, LISTED, ", ")));
+                error = error.hint(format!(
+                    "resolve the cause, and scrub the stacks in this order: {}",
+                    abridged(&order, LISTED, ", ")
+                ));
             }
             let stacks: Vec<String> =
                 unknown.iter().take(LISTED).map(|examined| named(&examined.owner)).collect();
@@ -446,8 +449,8 @@ impl Report {
             let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
             return Err(Error::new(Code::PlaintextSecretsFound, message)
                 .hint(format!(
-                    "the report lists the locations and the secrets to rotate (`details.answer.text` is its key in \
-                     the runs bucket); then run {}",
+                    "rotate these secrets, and give the resources the new values with {}; the report `{text}` in the \
+                     bucket `cdkd-runs-*` says where they were found",
                     NextCommand::revert_drift([])
                 ))
                 .detail("answer", response));
@@ -565,7 +568,7 @@ mod tests {
         assert_eq!(read.text(), report.text());
         let brief = read.brief_text();
         assert!(brief.lines().count() < 20 && report.text().lines().count() > 100, "{brief}");
-        for once in ["prod/db", "MasterUserPassword", "STILL THERE", "an upload", "42 places"] {
+        for once in ["prod/db", "MasterUserPassword", "not removed", "an upload", "42 places"] {
             assert_eq!(brief.matches(once).count(), 1, "{once}: {brief}");
         }
     }
@@ -600,7 +603,9 @@ mod tests {
         assert_eq!(error.code(), Code::ScrubIncomplete);
         assert_eq!(
             error.hint_text(),
-            Some("examine them in this order: A (eu-west-1), B (eu-west-1), C (eu-west-1)")
+            Some(
+                "resolve the cause, and scrub the stacks in this order: A (eu-west-1), B (eu-west-1), C (eu-west-1)"
+            )
         );
         // What was found in the others is told all the same.
         assert_eq!(error.details()["answer"]["counts"]["left"], 1);

@@ -109,7 +109,10 @@ pub fn wanted(
 }
 
 fn not_evaluated(key: &RecordKey) -> String {
-    format!("the template of {key} cannot be evaluated; secrets in its record were searched by their values")
+    format!(
+        "the template of {key} cannot be evaluated, so its state was searched only for the values of known secrets; \
+         nothing has to be done"
+    )
 }
 
 /// Returns the value for each key of `outputs`, and warnings.
@@ -133,8 +136,8 @@ fn outputs(
                 Some(plain) if !plain.contains("${") => Some(plain.to_owned()),
                 _ => {
                     let warning = format!(
-                        "the export name of output `{name}` of stack `{}` cannot be evaluated; secrets in its outputs were \
-                         searched by their values",
+                        "the export name of output `{name}` of stack `{}` cannot be evaluated, so its outputs were \
+                         searched only for the values of known secrets; nothing has to be done",
                         template.stack
                     );
                     return (BTreeMap::new(), vec![warning]);

@@ -48,6 +48,6 @@ fn f1_a_run_with_too_many_stacks_is_refused_before_any_change() {
     let mark = world.mark();
     let cause =
         world.try_deploy((0..1001).map(plain).fold(App::default(), App::stack)).refused("InvalidInput");
-    assert_eq!(cause["message"], "the run has 1001 stacks, and may have at most 1000");
+    assert_eq!(cause["message"], "1001 stacks are selected, but cdkd takes at most 1000 at a time");
     world.check_nothing_changed(mark);
 }

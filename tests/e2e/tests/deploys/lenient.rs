@@ -288,7 +288,7 @@ fn a_mapping_file_may_have_construct_paths() {
     let arguments = ["deploy", text(&later), "--moves", text(&file), "--moves", "auto"];
     run(api, &arguments).shows("1 moved");
     run(api, &arguments).shows("unchanged");
-    run(api, &["plan", text(&later), "--moves", text(&file)]).shows("have nothing to move");
+    run(api, &["plan", text(&later), "--moves", text(&file)]).shows("the old resource is not deployed");
     assert_eq!(world.physical_id("ByPath", "Third1A2B"), url);
     world.destroy("ByPath");
 }

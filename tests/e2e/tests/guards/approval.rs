@@ -43,7 +43,7 @@ fn u8_a_plan_is_deployed_as_it_was_made_or_not_at_all() {
     assert_eq!(world.held("Approved"), "first");
     says(
         &deploy(&second).refused("PlanOutdated"),
-        &["its state record has changed", deployed.name(), "by pipeline/prod"],
+        &["the state of the stack has changed", deployed.name(), "by pipeline/prod"],
     );
     deploy(&json!("0".repeat(40))).refused("PlanNotFound");
     assert_eq!(world.held("Approved"), "first");

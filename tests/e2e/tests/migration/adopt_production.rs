@@ -187,7 +187,7 @@ fn a_resource_that_was_deleted_by_hand_is_named_and_created_by_the_next_deploy()
     world.aws.api().json(Json::Sqs, "DeleteQueue", &json!({ "QueueUrl": url })).unwrap();
     assert!(dry_run(&world, &[name]).says("`AdoptGone.Jobs` (AWS::SQS::Queue) does not exist any more"));
     let run = adopt(&world, &[name]);
-    assert!(run.word() == "deployed" && run.says("the next deploy creates it"), "{}", run.outcome);
+    assert!(run.word() == "deployed" && run.says("The next deploy creates it"), "{}", run.outcome);
     assert_eq!(world.queues(name), 0);
     world.deploy(Stack::with(name, &resources));
     let queue = world.aws.api().queue(&world.physical_id(name, "Jobs")).unwrap().unwrap();

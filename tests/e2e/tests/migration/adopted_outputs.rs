@@ -83,7 +83,10 @@ fn e43_an_output_that_cloudformation_reads_stays_current_in_a_proxy_stack() {
 
     let mut ended = template("read-two", &all);
     ended["Metadata"] = json!({ "cdkd:proxy-stack": { "exports": false } });
-    warns(&world.deploy(Stack::new("ReadNet", &ended)), &["output `Far`", "is removed from the proxy stack"]);
+    warns(
+        &world.deploy(Stack::new("ReadNet", &ended)),
+        &["output `Far`", "is no longer shared with CloudFormation"],
+    );
     assert_eq!(status(api, "ReadNet"), None);
     assert!(delete(&far, "ReadFar") && delete(&far, "ReadLater"));
 }

@@ -313,7 +313,10 @@ fn a_release_that_would_replace_a_resource_is_refused() {
     let url = world.physical_id(name, "Jobs");
     for flag in ["--dry-run", "--yes"] {
         let (succeeded, said) = release(&world, &[name, flag]);
-        assert!(!succeeded && said.contains("would replace resources"), "{said}");
+        assert!(
+            !succeeded && said.contains("would replace `") && said.contains("depends on `AWS::StackId`"),
+            "{said}"
+        );
     }
     assert!(world.queue_lives(&url));
     world.destroy(name);

@@ -240,7 +240,7 @@ fn nobody_gets_a_watched_export_or_the_stacks_before_the_alarm_has_undone_moves_
     let execution = start_watching(&world, next, input);
     assert!(world.held("AlarmsFront").contains(":AlarmsBack-Q-"));
     let refused = world.try_deploy(consumer("AlarmsOutside", &["alarms-new"])).refused("ExportNotFound");
-    assert!(refused["hint"].as_str().unwrap().contains("a run of `AlarmsBack`"), "{refused}");
+    assert!(refused["hint"].as_str().unwrap().contains("a deploy of `AlarmsBack`"), "{refused}");
     let waiting = world.start_deploy(first(), json!({ "options": { "lockWaitSeconds": 300 } }));
     alarm.go_off();
     rolled_back(&world, &execution);
@@ -318,7 +318,10 @@ fn an_alarm_says_that_it_cannot_undo_a_stopped_run_and_a_rollback_does() {
     let again = start_watching(&world, app("two"), with_name(alarm.input(180)));
     alarm.go_off();
     let cause = api.wait(&again).unwrap().cause_json();
-    assert!(cause["hint"].as_str().unwrap().contains("not an earlier run"), "{cause}");
+    assert!(
+        cause["hint"].as_str().unwrap().contains("the changes of an earlier deploy are still live"),
+        "{cause}"
+    );
     assert_eq!(api.wait(cause["details"]["rollback"].as_str().unwrap()).unwrap().status, "FAILED");
     run(api, &["rollback", "--app-name", "alarms-twice", "--yes"]).shows("deployed");
     assert!(world.held("AlarmsShop") == before && api.table(&before).unwrap().is_some());

@@ -72,7 +72,7 @@ fn a_commit_that_has_gone_to_two_stages_needs_the_stacks() {
     }
 
     run(world.aws.api(), &["rollback", "--app-name", "stages", "--to", "1111111", "--yes"])
-        .refuses("several runs");
+        .refuses("several deploys");
     run(world.aws.api(), &["rollback", "StagedDev", "--to", "2222222~1", "--yes"]).shows("deployed");
     assert_eq!(live(&world, stacks), ["1", "2"]);
 }

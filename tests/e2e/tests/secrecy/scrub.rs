@@ -207,8 +207,8 @@ fn s22_nothing_of_fifty_planted_secrets_is_left_and_nothing_else_has_changed() {
     assert!(text.starts_with("50 secrets were found in plain text"), "{text}");
     let after =
         |token: String| text.split(&format!("{token}\n")).nth(1).unwrap().lines().next().unwrap().to_owned();
-    assert!(after(token(2)).ends_with("rotated since") && !after(token(2)).contains("NOT"), "{text}");
-    assert!(after(token(3)).ends_with("NOT ROTATED SINCE"), "{text}");
+    assert!(after(token(2)).ends_with("rotated since") && !after(token(2)).contains("not "), "{text}");
+    assert!(after(token(3)).ends_with("not rotated since"), "{text}");
 
     // What was written is examined once more, and then nothing is read until it changes.
     assert_eq!(scrub(&world, &json!({})).word(), "clean");

@@ -62,7 +62,8 @@ fn e48_a_refusal_names_the_chain_through_which_a_value_has_come() {
         .unwrap_err();
     assert_eq!(
         error.message(),
-        "Net (us-east-1) cannot remove what other stacks still use: Far (us-east-1) imports `M`, which refers to `Old`, which is replaced or \
+        "Net (us-east-1) cannot delete or replace resources that other stacks still use: \
+         Far (us-east-1) imports `M`, which refers to `Old`, which is replaced or \
          deleted (Net → Mid → Far); Mid (us-east-1) exports `M`, which refers to `Old`, which is replaced or deleted (Net → Mid)"
     );
     assert_eq!(error.details()["chains"], json!([["Net", "Mid", "Far"], ["Net", "Mid"]]));

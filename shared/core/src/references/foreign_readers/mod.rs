@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub use reads::{ForeignRead, ForeignStack};
 pub use secrets::may_have_secret;
 
-use super::proxy::HOW_TO_END;
+use super::proxy::{ABOUT_PROXY, HOW_TO_END};
 use super::{abridged, quoted};
 use crate::assembly::description::StackDescription;
 use crate::error::{Code, Error, Result};
@@ -85,21 +85,22 @@ impl ReaderSearch {
         let mut warnings = Vec::new();
         if !certain.is_empty() {
             warnings.push(format!(
-                "CloudFormation keeps a proxy stack of {key} with the outputs {}, because these stacks read them: {readers}; {HOW_TO_END}",
+                "CloudFormation keeps a proxy stack of {key} with the outputs {}, because these stacks read them: \
+                 {readers}. {ABOUT_PROXY}; {HOW_TO_END}",
                 quoted(certain.iter().copied())
             ));
         }
         if !doubtful.is_empty() {
             warnings.push(format!(
                 "CloudFormation keeps a proxy stack of {key} with the outputs {}, because CloudFormation stacks may \
-                 read them: {reasons}; {HOW_TO_END}",
+                 read them: {reasons}. {ABOUT_PROXY}; {HOW_TO_END}",
                 quoted(doubtful.iter().copied())
             ));
         }
         if !secret.is_empty() {
             warnings.push(format!(
                 "the outputs {} of {key} are removed from CloudFormation because they contain secrets, although \
-                 CloudFormation stacks may read them: {reasons}",
+                 CloudFormation stacks may read them: {reasons}. Adopt any stack that does",
                 quoted(secret)
             ));
         }
@@ -117,10 +118,11 @@ impl ReaderSearch {
             |read: &&ForeignRead| read.is_certain() && leaving.iter().any(|name| read.may_name(key, name));
         let Some(readers) = readers_in_words(self.reads.iter().filter(is_affected)) else { return Ok(()) };
         let message = format!(
-            "these CloudFormation stacks read outputs of {key} that its interrupted adoption does not keep: {readers}"
+            "an earlier adoption of {key} was interrupted, and finishing it would remove outputs that these \
+             CloudFormation stacks read: {readers}"
         );
         Err(Error::new(Code::CannotAdopt, message).hint(format!(
-            "adopt them too; or let cdkd forget the stack with {}, and adopt it again",
+            "adopt those stacks too; or start over: run {}, which deletes no resource, and adopt the stack again",
             NextCommand::destroy([key]).retaining_all()
         )))
     }
@@ -135,7 +137,9 @@ impl ReaderSearch {
         let Some(readers) = readers_in_words(self.reads.iter().filter(reads_nested)) else { return Ok(()) };
         let message =
             format!("these CloudFormation stacks read outputs of a nested stack of {key}: {readers}");
-        Err(Error::new(Code::CannotAdopt, message).hint("let them read an output of the root stack instead"))
+        Err(Error::new(Code::CannotAdopt, message).hint(
+            "the adoption removes nested stacks from CloudFormation; let those stacks read an output of the root stack \
+             instead, and adopt again"))
     }
 }
 

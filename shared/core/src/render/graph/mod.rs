@@ -216,14 +216,14 @@ pub fn of<'r>(
             reads: all,
         });
     }
-    let warnings = cannot_say("what these import", &silent).into_iter().collect();
+    let warnings = cannot_say("what these stacks import", &silent).into_iter().collect();
     Ok(Picture { stacks, warnings })
 }
 
 fn unreadable(key: &RecordKey, error: &Error) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,
-        format!("what {key} refers to cannot be determined: {}", error.message()),
+        format!("the references of {key} to other stacks cannot be determined: {}", error.message()),
     )
     .hint(repair_hint(key, error))
     .detail("stack", key.stack.as_str())
@@ -541,6 +541,6 @@ mod tests {
     fn e35_records_that_cannot_say_are_named() {
         let old = record_of(3, "Old", json!({}));
         let picture = of([(&key("Old"), Ok(&RecordReferences::of(&old)))]).unwrap().to_json();
-        assert!(picture["warnings"][0].as_str().unwrap().ends_with("Old (us-east-1)"), "{picture}");
+        assert!(picture["warnings"][0].as_str().unwrap().contains(": Old (us-east-1);"), "{picture}");
     }
 }

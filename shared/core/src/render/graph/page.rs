@@ -45,7 +45,7 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
         "{}, {}, {}.",
         several(picture.stacks.len(), "stack"),
         several(reads(Kind::Strong), "import"),
-        several(reads(Kind::Weak) + reads(Kind::Foreign), "weak read")
+        several(reads(Kind::Weak) + reads(Kind::Foreign), "Fn::GetStackOutput reference")
     );
     for (word, said) in [("old value", "still using an old value"), ("missing", "missing")] {
         let count = problem(word);
@@ -222,7 +222,9 @@ fn withdrawing(picture: &Picture) -> String {
     if items.is_empty() {
         return String::new();
     }
-    format!("<h2>Being removed by a running or interrupted run</h2>\n<ul class=\"bad\">\n{items}</ul>\n")
+    format!(
+        "<h2>Exports that an unfinished deploy or destroy is removing</h2>\n<ul class=\"bad\">\n{items}</ul>\n"
+    )
 }
 
 /// Lists the stacks that no line touches.
@@ -248,7 +250,7 @@ mod tests {
     fn a_page_shows_everything_and_fetches_nothing() {
         let page = html(&sample());
         for part in [
-            "6 stacks, 5 imports, 2 weak reads. 1 still using an old value. 1 missing.",
+            "6 stacks, 5 imports, 2 Fn::GetStackOutput references. 1 still using an old value. 1 missing.",
             "class=\"box going\"",
             "class=\"box absent\"",
             "<td>Jobs (us-east-1)</td><td><div title=\"Net:VpcId\">Net:VpcId</div></td><td>Net (us-east-1)</td><td>import</td><td><span class=\"old\">old value</span></td>",

@@ -108,7 +108,7 @@ pub(super) fn totals(plans: &[StackView]) -> String {
         } else if plans.iter().any(has_outputs) {
             "only outputs or exports change"
         } else {
-            "only the state record changes"
+            "only cdkd's state changes"
         };
         return words.to_owned();
     }

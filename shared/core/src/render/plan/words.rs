@@ -19,7 +19,7 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
 
     Some(match (resource.may_replace, resource.policy) {
         _ if resource.gives_up_store => {
-            "it replaces a stateful resource of another stack, and the app gets an empty one"
+            "starts empty, in place of a resource in another stack; `--moves auto` keeps the data"
         }
         _ if resource.loses_data && (resource.is(Operation::Create) || resource.is(Operation::Note)) => {
             "the app gets an empty one; the retained resource stays in AWS with its data"
@@ -44,7 +44,9 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
             "the app gets an empty one; the old one stays in AWS with its data"
         }
         (false, Some(Snapshot)) => "its data is left only in a snapshot",
-        (false, _) if is_custom(&resource.type_name) => "it deletes the data of another resource",
+        (false, _) if is_custom(&resource.type_name) => {
+            "this custom resource deletes the data of another resource"
+        }
         (false, _) => "its data is lost",
     })
 }
@@ -134,7 +136,11 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
         .iter()
         .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name));
     let offered = plan.offered_moves.iter().map(|offer| {
-        format!("! {} is equal to {}: `--moves auto` keeps the resource", offer.from.name(), offer.to.name())
+        format!(
+            "! ! {} is equal to {}: `--moves auto` keeps the resource",
+            offer.from.name(),
+            offer.to.name()
+        )
     });
     let ambiguous = plan.ambiguous_moves.iter().map(|equal| {
         format!(

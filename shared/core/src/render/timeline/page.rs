@@ -232,14 +232,14 @@ fn link(scale: &Scale, bar: &Bar<'_>, before: &Bar<'_>, rows: usize) -> String {
 fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critical: bool) -> String {
     let action = match bar.step.operation {
         Work::Create => "Create",
-        Work::Adopt => "Taken over from CloudFormation",
+        Work::Adopt => "Adopted from CloudFormation",
         Work::Update => "Update",
         Work::Replace => "Replace",
         Work::Note => "Change in the state only",
         Work::Delete => "Delete",
         Work::Retain => "Kept in AWS, and removed from the state",
         Work::Restore => "Restored by the rollback",
-        Work::Recover => "Completion of an earlier run's AWS call",
+        Work::Recover => "Finish an AWS call of an earlier deploy",
     };
     let began = duration(bar.step.started - scale.start);
     let mut out = format!(

@@ -128,11 +128,11 @@ impl Probing {
 fn cannot_create_secret() -> Error {
     Error::new(
         Code::CannotAdopt,
-        "CloudFormation could not create the secret that the adoption uses to read resource attributes",
+        "CloudFormation could not create the temporary secret through which the adoption reads resource attributes",
     )
     .hint(
-        "see the events of the stack for the cause; the role of the stack needs permission to manage the \
-            secrets `cdkd-attributes/*`",
+        "the events of the CloudFormation stack show the cause; if access was denied, let the stack's execution role \
+         manage the secrets `cdkd-attributes/*`, and adopt again",
     )
 }
 
@@ -194,7 +194,9 @@ pub fn how_to_undo<'n>(stacks: impl IntoIterator<Item = &'n str>, region: &str) 
 
 /// Returns the warning about a resource that somebody has deleted.
 pub(crate) fn warning_of_missing(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> String {
-    format!("`{id}` ({type_name}) does not exist any more as `{physical_id}`; the next deploy creates it")
+    format!(
+        "`{id}` ({type_name}) does not exist any more: AWS has no `{physical_id}`. The next deploy creates it again"
+    )
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::assets::Upload;
 use super::config::RunConfig;
 use crate::assembly::SelectedStack;
 use crate::assembly::manifests::asset_manifest::AssetManifest;
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
 use crate::name::RecordKey;
 use crate::run::document;
 use crate::run::queue::order::id;
@@ -44,9 +44,9 @@ impl AssemblyDocument {
     /// Returns the assets of a stack of the run.
     ///
     /// # Errors
-    /// Returns [`Code::InvalidState`] if the run has no such stack.
+    /// Returns `InvalidState` if the run has no such stack.
     pub fn assets_of(&self, key: &RecordKey) -> Result<&DeclaredAssets> {
-        let missing = || Error::new(Code::InvalidState, format!("the run has no stack {key}"));
+        let missing = || crate::run::unknown_stack(key);
         self.assets.get(&id(key)).ok_or_else(missing)
     }
 }

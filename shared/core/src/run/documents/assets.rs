@@ -173,7 +173,10 @@ pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item =
         }
     }
     let warning = |path: &str| {
-        format!("the assembly lacks the asset `{path}`: a deploy fails unless it is published already")
+        format!(
+            "the assembly lacks the asset `{path}`: a deploy fails unless it is published already. Synthesize the app \
+             again to include it"
+        )
     };
     missing.into_iter().map(warning).collect()
 }
@@ -181,9 +184,12 @@ pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item =
 /// Returns the error for an upload that was changed after an earlier step had read it. `address` is that of
 /// the changed object or folder.
 pub fn upload_changed(address: &str) -> Error {
-    Error::new(Code::RunDocumentChanged, format!("the upload `{address}` changed after the run read it"))
-        .hint("start a new run; in a pipeline, give each upload a unique name")
-        .detail("document", address)
+    Error::new(
+        Code::RunDocumentChanged,
+        format!("the uploaded cloud assembly `{address}` changed while cdkd was using it"),
+    )
+    .hint("run the command again; in a pipeline, give each upload a unique name")
+    .detail("document", address)
 }
 
 /// Combines the lists of several stacks of a run, so that each object and each image occurs once. Returns `None` if there

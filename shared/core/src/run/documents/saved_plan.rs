@@ -22,7 +22,7 @@ use crate::run::queue::order;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::stack_plan::Plan;
 
-const OTHER_RECORD: &str = "its state record has changed";
+const OTHER_RECORD: &str = "the state of the stack has changed since the plan was made";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedPlan {
@@ -164,7 +164,7 @@ pub(crate) fn outdated(why: &str) -> Error {
 }
 
 fn make_new_plan() -> String {
-    format!("make a new one with {}", NextCommand::plan())
+    format!("make a new plan with {}", NextCommand::plan())
 }
 
 /// Notes in a `PlanOutdated` that another run has changed a stack.
@@ -254,7 +254,7 @@ impl Basis {
         let parts = [
             (has_other_record, OTHER_RECORD),
             (self.imports != now.imports, "a value that it imports has changed"),
-            (self.lookups != now.lookups, "a value that it looks up in the account has changed"),
+            (self.lookups != now.lookups, "a value that it looks up in the AWS account has changed"),
             (self.templates != now.templates, "its template or the location of its assets has changed"),
             (has_other_steps, "it now needs different changes"),
             (has_more_readers, "another stack now reads a value that the plan removes"),
@@ -266,7 +266,7 @@ impl Basis {
 /// Refuses a deploy whose stacks are not as they were when the plan was approved.
 pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey, Basis)]) -> Result<()> {
     if approved.len() != now.len() {
-        return Err(outdated("the run now includes different stacks"));
+        return Err(outdated("the deploy would now include different stacks"));
     }
     let changed = now.iter().filter_map(|(key, now)| {
         let change =

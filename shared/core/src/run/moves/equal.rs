@@ -72,9 +72,12 @@ impl Ambiguity {
         };
         let is_lost = self.from.iter().any(|place| !allowed.contains(&place.to_string()));
         (is_lost && holds_data(&self.type_name)).then(|| {
-            Error::new(Code::CannotMove, format!("cannot determine which of {} becomes which of {}", list(&self.from), list(&self.to)))
-                .hint("specify it in a mapping file with `--moves FILE`, or allow the loss of each old resource with \
-                    `--allow-data-loss Stack.LogicalId`")
+            Error::new(Code::CannotMove, format!(
+                "cannot determine which of {} becomes which of {}: these resources look renamed or moved, but have \
+                 identical properties", list(&self.from), list(&self.to)))
+                .hint(
+                    "list the old and new logical ids in a mapping file, as for `cdk refactor`, and deploy with \
+                     `--moves FILE`; or allow the loss of each old resource with `--allow-data-loss Stack.LogicalId`")
         })
     }
 }

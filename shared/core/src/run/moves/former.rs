@@ -66,16 +66,16 @@ impl Mover {
                 let new =
                     moved.or(departures.first().map(|(_, to)| to)).map_or("NEW", |to| to.stack.as_str());
                 let hint = format!(
-                    "add them to the mapping file, keep the stack in the app, or delete them with `--prune`; to \
-                     rename the stack and delete the resources that `{new}` does not have, add `\"{name}\": \
-                     \"{new}\"` to the file"
+                    "to keep these resources, add them to the mapping file (`--moves FILE`); to delete them, add \
+                     `--prune`. If the whole stack was renamed, add `\"{name}\": \"{new}\"` to the file, which deletes \
+                     the resources that `{new}` does not have"
                 );
-                ("no move is listed for".to_owned(), hint)
+                ("no move is listed for its resources".to_owned(), hint)
             }
             Some(new) if departures.is_empty() && !deploy.is_dissolving => (
-                format!("`{new}` takes over none of"),
+                format!("the mapping file renames it to `{new}`, which has none of its resources"),
                 format!(
-                    "remove the entry from the mapping file; to delete the stack, run {}",
+                    "remove that rename from the mapping file; to delete the stack, run {}",
                     NextCommand::destroy([&stack.key])
                 ),
             ),
@@ -85,7 +85,7 @@ impl Mover {
                     .to_owned(),
             ),
             Some(new) => (
-                format!("`{new}` cannot take over the data in"),
+                format!("its renamed stack `{new}` has no matching resource for the data in"),
                 format!(
                     "list their moves in the mapping file, and keep their physical names; or allow the loss of their data with `{}`",
                     keep_data(&mut left)

@@ -37,7 +37,7 @@ impl Entry {
 }
 
 pub(super) fn malformed(text: &str) -> Error {
-    Error::new(Code::InvalidInput, format!("a move names `{text}`, which is not of the form `Stack.LogicalId`"))
+    Error::new(Code::InvalidInput, format!("the mapping of moved resources has `{text}`, which is not of the form `Stack.LogicalId`"))
         .hint("write the name of the stack in AWS, a dot, and the logical id; in a nested stack, `Stack.Nested~LogicalId`")
 }
 

@@ -119,9 +119,10 @@ impl Move {
             (Operation::Update, Some(before)) if is_bound_to_its_place(before, &step.desired) => "may",
             _ => return Ok(()),
         };
-        let why = format!("a change of {} {outcome} replace it", step.why.join(", "));
+        let why =
+            format!("the same deploy changes {}, which {outcome} replace the resource", step.why.join(", "));
         Err(refused(&self.from, &self.to, &why)
-            .hint("move it unchanged first, and change it in the next deploy"))
+            .hint("move the resource unchanged first, and change it in the next deploy"))
     }
 }
 
@@ -141,9 +142,12 @@ fn refused(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
 
 /// Returns the error for a resource that would be created again while its move to another stack is not finished.
 pub(crate) fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> Error {
-    let message = format!("`{from}` cannot be created, because its move to `{to}` is not finished");
+    let message = format!(
+        "`{from}` cannot be created yet: an earlier deploy began to move the resource with that logical id to `{to}`, \
+         and the move is not finished"
+    );
     let hint = format!(
-        "deploy `{}` and `{}` in one run, with only one of the two resources in the app; the other can be added afterwards",
+        "deploy `{}` and `{}` together, with only one of the two resources in the app; add the other in a later deploy",
         from.stack, to.stack
     );
     Error::new(Code::CannotMove, message).hint(hint)
@@ -378,10 +382,11 @@ impl Mover {
                 let from = stack.place(id);
                 let to = state.destination()?;
                 let hint = format!(
-                    "deploy it together with its new stack, and list its move with `--moves FILE`, {}",
+                    "deploy the old and the new stack together, and list the move with `--moves FILE`, {}",
                     let_go(&from)
                 );
-                let message = format!("the move of `{from}` to `{to}` was started, but did not finish");
+                let message =
+                    format!("an earlier deploy began to move `{from}` to `{to}`, but did not finish");
                 Some(Error::new(Code::CannotMove, message).hint(hint))
             }));
         }
@@ -463,13 +468,13 @@ impl Mover {
         target: &MovingStack,
     ) -> Option<String> {
         if state.type_name() == NESTED {
-            return Some("it is a nested stack; move the resources in it".to_owned());
+            return Some("it is a nested stack, and only the resources in it can move".to_owned());
         }
         if single_resource_stack::known_name(state.type_name(), state.properties()).is_some() {
-            return Some("its instances are configured with the name of its stack".to_owned());
+            return Some("its EC2 instances are configured with the name of its current stack".to_owned());
         }
         if !is_confirmed(state) {
-            return Some("an earlier run left it unfinished".to_owned());
+            return Some("an earlier deploy stopped while it was changing the resource".to_owned());
         }
         // The remaining obstacles concern which stack owns the resource, and a rename within a stack does not
         // change that.
@@ -486,7 +491,7 @@ impl Mover {
         }
         let former = state.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
-        is_unfinished.then(|| format!("its move from `{former}` is not finished"))
+        is_unfinished.then(|| format!("its earlier move from the stack `{former}` is not finished"))
     }
 
     /// Adds moves, and makes them in the copies of the records.

@@ -52,7 +52,7 @@ impl Mover {
                             &new.to,
                             "another move has the same source or destination",
                         )
-                        .hint("list each source and each destination only once"));
+                        .hint("list each source and each destination only once in the mapping file"));
                     }
                     moves.extend((!moves.contains(&new)).then_some(new));
                 }
@@ -101,9 +101,9 @@ impl Mover {
             return Err(refused(
                 &source.place(address),
                 to,
-                "no template of the run has such a nested stack",
+                "the selected stacks have no nested stack with the new logical id",
             )
-            .hint("write the new logical id, or move the resources in it"));
+            .hint("correct the new logical id in the mapping file, or list the resources of the nested stack one by one"));
         };
         let inside =
             source.leavers().filter(|(inner, state)| inner.is_inside(address) && state.type_name() != NESTED);
@@ -136,21 +136,26 @@ impl Mover {
             Some(type_name) if type_name == state.type_name() => {
                 self.obstacle(source, address, state, target)
             }
-            Some(type_name) => Some(format!("it is a {}, and not a {type_name}", state.type_name())),
+            Some(type_name) => {
+                Some(format!("its type would change from {} to {type_name}", state.type_name()))
+            }
             None if target.wanted.contains_key(to.address()) => {
-                Some("another resource is deployed there".to_owned())
+                Some("another resource is already deployed with the new logical id".to_owned())
             }
             None => {
                 let near = nearest(to.address(), target.wanted.keys());
                 let hint = near.map_or_else(
-                    || "write the new logical id".to_owned(),
+                    || "correct the new logical id in the mapping file".to_owned(),
                     |near| format!("did you mean `{near}`?"),
                 );
-                return Err(refused(&from, to, "the template has no such resource").hint(hint));
+                return Err(
+                    refused(&from, to, "the template has no resource with the new logical id").hint(hint)
+                );
             }
         };
         match why {
-            Some(why) => Err(refused(&from, to, &why).hint("correct the move, or leave it out")),
+            Some(why) => Err(refused(&from, to, &why)
+                .hint("correct this move in the mapping file, or remove it from the file")),
             None => Ok(describe(source, address, target, to.address(), state)),
         }
     }
@@ -169,6 +174,6 @@ pub(super) fn not_in_run(
     missing: &ResourceLocation,
     region: &Region,
 ) -> crate::Error {
-    refused(from, to, &format!("the run has no stack `{}` in {region}", missing.stack))
-        .hint(format!("deploy `{}` and `{}` in one run", from.stack, to.stack))
+    refused(from, to, &format!("this deploy has no stack `{}` in {region}", missing.stack))
+        .hint(format!("deploy `{}` and `{}` together", from.stack, to.stack))
 }

@@ -86,13 +86,19 @@ impl Mover {
 
     fn obstacle_to_return(&self, found: &Misplaced<'_>, target: &MovingStack) -> Option<String> {
         if found.is_pending {
-            return Some("its delete is pending there".to_owned());
+            return Some(
+                "an earlier deploy removed the resource from that stack, and has not finished deleting it"
+                    .to_owned(),
+            );
         }
         self.obstacle(found.stack, found.id, found.state, target)
     }
 }
 
 fn cannot_move_back(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
-    Error::new(Code::CannotRollBack, format!("`{from}` cannot move back to `{to}`, because {why}"))
-        .hint(format!("roll back to a later deploy first; {} lists them", NextCommand::history([])))
+    Error::new(
+        Code::CannotRollBack,
+        format!("`{from}` cannot move back to `{to}` in this rollback, because {why}"),
+    )
+    .hint(format!("roll back to a later deploy first; {} lists the deploys", NextCommand::history([])))
 }

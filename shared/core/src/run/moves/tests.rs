@@ -133,9 +133,10 @@ fn p33_the_old_id_of_an_unfinished_move_is_not_used_for_another_resource() {
         outcome(&mut stacks, json!("auto"))
     };
     assert_eq!(next(&none), "Data.Jobs Api.Jobs");
-    assert!(
-        next(&jobs).contains("`Api.Jobs` cannot be created, because its move to `Data.Jobs` is not finished")
-    );
+    assert!(next(&jobs).contains(
+        "`Api.Jobs` cannot be created yet: an earlier deploy began to move the resource with that logical id \
+             to `Data.Jobs`"
+    ));
 }
 
 #[test]
@@ -147,7 +148,8 @@ fn p33_ambiguity_is_never_guessed() {
     let refusal = mover.refusals(&["Api.A".to_owned()]).remove(0);
     assert_eq!(
         refusal.message(),
-        "cannot determine which of `Api.A`, `Api.B` becomes which of `Api.C`, `Api.D`"
+        "cannot determine which of `Api.A`, `Api.B` becomes which of `Api.C`, `Api.D`: these resources look renamed or \
+         moved, but have identical properties"
     );
     assert!(mover.refusals(&["Api.A".to_owned(), "Api.B".to_owned()]).is_empty());
 }
@@ -162,16 +164,28 @@ fn p33_a_listed_move_is_made_or_shown_or_refused() {
         (json!({"Api.Old1A2B3C4D": "Api.New"}), "Api.Old1A2B3C4D Api.New"),
         (
             json!({"Api.Old1A2B3C4D": "Api.Between", "Api.Between": "Api.New"}),
-            "Api.Old1A2B3C4D Api.New; these listed moves are done",
+            "Api.Old1A2B3C4D Api.New; these moves in the mapping file are done",
         ),
         (
             json!({"Api.Earlier": "Api.Stays"}),
-            "these listed moves are done already: `Api.Earlier` to `Api.Stays`",
+            "these moves in the mapping file are done already, and are skipped: `Api.Earlier` to `Api.Stays`",
         ),
-        (json!({"Api.Stays": "Api.Away", "Api.Away": "Api.Stays"}), "these listed moves are done already"),
-        (json!({"Api.Earlier": "Api.Topic"}), "these listed moves have nothing to move"),
-        (json!({"Api.Old": "Api.Removed"}), "these listed moves have nothing to move"),
-        (json!({"Web.A": "Web.B"}), "these listed moves are for stacks outside of this run"),
+        (
+            json!({"Api.Stays": "Api.Away", "Api.Away": "Api.Stays"}),
+            "these moves in the mapping file are done already",
+        ),
+        (
+            json!({"Api.Earlier": "Api.Topic"}),
+            "these moves in the mapping file are skipped, because the old resource is not deployed",
+        ),
+        (
+            json!({"Api.Old": "Api.Removed"}),
+            "these moves in the mapping file are skipped, because the old resource is not deployed",
+        ),
+        (
+            json!({"Web.A": "Web.B"}),
+            "these moves in the mapping file are skipped, because their stacks are not part of this deploy",
+        ),
     ] {
         let found = outcome(&mut stacks, json!({"resources": resources}));
         assert!(found.starts_with(expected), "{resources}: {found}");
@@ -181,8 +195,11 @@ fn p33_a_listed_move_is_made_or_shown_or_refused() {
         (json!({"Api.Old": "Api.Newer"}), "did you mean `Api.Old1A2B3C4D`?"),
         (json!({"Apo.Old1A2B3C4D": "Api.New"}), "did you mean `Api.Old1A2B3C4D`?"),
         (json!({"Api.Old1A2B3C4D": "Api.Neww"}), "did you mean `New`?"),
-        (json!({"Api.Old1A2B3C4D": "Api.Topic"}), "not a AWS::SNS::Topic"),
-        (json!({"Api.Old1A2B3C4D": "Api.Stays"}), "another resource is deployed there"),
+        (json!({"Api.Old1A2B3C4D": "Api.Topic"}), "from AWS::SQS::Queue to AWS::SNS::Topic"),
+        (
+            json!({"Api.Old1A2B3C4D": "Api.Stays"}),
+            "another resource is already deployed with the new logical id",
+        ),
         (json!({"Api.Stays": "Api.New"}), "still has the old id"),
         (json!({"Api.Stays": "Api.Also", "Api.Also": "Api.Stays"}), "to swap two"),
         (json!({"Api.New": "Api.Old1A2B3C4D"}), "write the old id first"),
@@ -209,12 +226,12 @@ fn p33_a_mapping_for_another_environment_is_reported_and_deletes_nothing() {
     let other = ("210987654321", "us-east-1", "Api.Old");
     assert_eq!(with(&[other, own]), "Api.Old Api.New");
     assert!(with(&[other]).contains(
-        "lists this move for 210987654321/us-east-1, but this run deploys to 123456789012/us-east-1"
+        "lists this move for 210987654321/us-east-1, but this deploy goes to 123456789012/us-east-1"
     ));
     assert!(with(&[("123456789012", "eu-west-1", "Api.Old")]).starts_with("refused"));
     assert_eq!(
         with(&[("210987654321", "us-east-1", "Api.Other")]),
-        "the mapping file has no move for account 123456789012 in us-east-1"
+        "the mapping file has no move for account 123456789012 in us-east-1, so nothing in it applies to this deploy"
     );
 }
 
@@ -302,7 +319,7 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
     let listed = json!({"resources": {"Api.Fn": "Api.Work", "Api.V1": "Api.V2", "Api.D1": "Api.D2"}});
     assert!(
         edit(Some("1"), "1", "Work", function("2", "a"), listed)
-            .starts_with("Api.Fn Api.Work; these listed moves are skipped")
+            .starts_with("Api.Fn Api.Work; these moves in the mapping file are skipped")
     );
 }
 
@@ -323,9 +340,13 @@ fn p33_a_former_stack_loses_only_what_the_mapping_gives_up() {
     assert_eq!(rename(json!({"Work": queue(1)}), whole()), "Old.Jobs New.Work");
     assert_eq!(rename(deployed.clone(), json!({"Old.Jobs": "New.Jobs"})), both);
     for (wanted, resources, why) in [
-        (json!({"Jobs": queue(1)}), json!({"Old.Jobs": "New.Jobs"}), "no move is listed for `News`"),
+        (
+            json!({"Jobs": queue(1)}),
+            json!({"Old.Jobs": "New.Jobs"}),
+            "no move is listed for its resources `News`",
+        ),
         (json!({"News": topic("old")}), whole(), "--allow-data-loss Old.Jobs"),
-        (json!({"Other": topic("other")}), whole(), "takes over none of"),
+        (json!({"Other": topic("other")}), whole(), "which has none of its resources"),
     ] {
         let found = rename(wanted, resources);
         assert!(found.starts_with("refused") && found.contains(why), "{found}");
@@ -358,7 +379,7 @@ fn u8_a_plan_holds_only_for_what_it_was_made_from() {
         check_bases(&saved.stacks, &[basis(2)])
             .unwrap_err()
             .message()
-            .contains("its state record has changed")
+            .contains("the state of the stack has changed")
     );
 
     let (id, body) = saved.write();

@@ -29,14 +29,17 @@ enum Reason {
 impl Reason {
     const fn in_words(self) -> &'static str {
         match self {
-            Self::Done => "these listed moves are done already",
+            Self::Done => "these moves in the mapping file are done already, and are skipped",
             Self::NotDeployed => {
-                "these listed moves have nothing to move, because the old resource is not deployed"
+                "these moves in the mapping file are skipped, because the old resource is not deployed"
             }
             Self::OutdatedSnapshot => {
-                "these listed moves are skipped, because a version or deployment is created again"
+                "these moves in the mapping file are skipped, because a Lambda version or API deployment is created \
+                 again instead"
             }
-            Self::OtherStacks => "these listed moves are for stacks outside of this run",
+            Self::OtherStacks => {
+                "these moves in the mapping file are skipped, because their stacks are not part of this deploy"
+            }
         }
     }
 }
@@ -64,9 +67,9 @@ impl UnmadeEntries {
 }
 
 fn both_in_use(Entry { from, to }: &Entry) -> Error {
-    refused(from, to, "both are deployed, and the templates still have both").hint(
-        "reuse a logical id only in a later deploy: to swap two resources, move one to a third id first; if \
-            the move is already done, remove it from the mapping file",
+    refused(from, to, "both resources are deployed, and the app still has both").hint(
+        "if the move is already done, remove it from the mapping file; to swap two resources, first move one to a \
+         third id in a deploy of its own",
     )
 }
 
@@ -111,9 +114,9 @@ impl Mover {
             let missed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
             errors.extend(missed.map(|(Entry { from, to }, environment)| {
                 let why =
-                    format!("the mapping file lists this move for {environment}, but this run deploys to {account}/{region}");
+                    format!("the mapping file lists this move for {environment}, but this deploy goes to {account}/{region}");
                 refused(from, to, &why)
-                    .hint("correct `account` and `region` in the file, or deploy without it")
+                    .hint("correct `account` and `region` in the mapping file, or deploy without the file")
             }));
         }
         Error::all(errors)?;
@@ -133,8 +136,10 @@ impl Mover {
             && !self.mappings.is_empty()
         {
             let regions: Vec<&str> = self.mappings.iter().map(|(_, region)| region.as_str()).collect();
-            let note =
-                format!("the mapping file has no move for account {account} in {}", regions.join(" or "));
+            let note = format!(
+                "the mapping file has no move for account {account} in {}, so nothing in it applies to this deploy",
+                regions.join(" or ")
+            );
             unmade.notes.entry(first.key.clone()).or_default().push(note);
         }
         Ok(unmade)
@@ -186,7 +191,7 @@ impl Mover {
         if entry.renames_stack() && (is_there || stays == Some(true)) {
             return refuse(
                 "the app still has the old stack",
-                "write the old name first, and the new one second",
+                "in the mapping file, write the old stack name first, and the new one second",
             );
         }
         match (is_there, stays) {
@@ -201,17 +206,20 @@ impl Mover {
             }
             (true, Some(true)) if !has_arrived && is_expected == Some(true) => refuse(
                 "the template still has the old id",
-                "move it first, and use that id again with the next deploy",
+                "deploy the move first, without the old logical id in the app; you can use that id again in the next deploy",
             ),
             (_, Some(true)) if is_expected == Some(false) && (is_there || has_arrived) => refuse(
                 "the template has the old id, and not the new one",
-                "write the old id first, and the new one second; if you undid the rename in the app, remove the move \
-                 from the mapping file",
+                "in the mapping file, write the old id first, and the new one second; if you undid the rename in the \
+                 app, remove the move from the file",
             ),
             (true, Some(true)) if !has_arrived => Err(not_in_run(from, to, to, region)),
             _ if has_arrived => Ok(Some(Reason::Done)),
             _ => match self.probably_meant(region, entry) {
-                Some(near) => refuse("no such resource is deployed", &format!("did you mean `{near}`?")),
+                Some(near) => refuse(
+                    "no resource is deployed with the old logical id",
+                    &format!("did you mean `{near}`?"),
+                ),
                 None => Ok(Some(Reason::NotDeployed)),
             },
         }

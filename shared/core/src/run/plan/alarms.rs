@@ -60,7 +60,8 @@ impl StackPlan {
             let address = &step.address;
             if step.deletes_early() {
                 return Some(format!(
-                    "`{address}` is deleted before it is replaced, so a rollback after an alarm can only recreate it"
+                    "`{address}` is deleted before its replacement is created; if an alarm rolls the deploy back, the \
+                     old resource can only be created again from scratch"
                 ));
             }
             let kept = irremovable(step);
@@ -74,7 +75,8 @@ impl StackPlan {
         let mut warnings: Vec<String> = self.plan().applies.iter().filter_map(warning).collect();
         if self.record().is_staged() {
             warnings.push(format!(
-                "a rollback after an alarm does not undo the changes that an earlier, unfinished run made in {}; to undo those, run {}",
+                "a rollback after an alarm does not undo the changes that an earlier, unfinished deploy made in {}; to \
+                 undo those, run {}",
                 self.key(),
                 NextCommand::rollback([self.key()])
             ));

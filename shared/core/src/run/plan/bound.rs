@@ -101,7 +101,7 @@ impl Bound {
         match (changes.operations.get(&step.id), step.operation) {
             (Some(&approved), operation) if approved == operation => None,
             (_, Operation::Create) => Some("is created"),
-            (_, Operation::Adopt) => Some("is taken over"),
+            (_, Operation::Adopt) => Some("is adopted"),
             (Some(Operation::Note), Operation::Update) => Some("changes"),
             // A check changes its resource only if another step does.
             (approved, operation) => {
@@ -156,6 +156,8 @@ fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddres
 }
 
 fn exceeded(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {
-    outdated(&format!("with the values that are known now, `{address}` {how}"))
-        .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(address))
+    outdated(&format!(
+        "with the values that are known now, `{address}` {how}, which the approved plan did not show"
+    ))
+    .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(address))
 }

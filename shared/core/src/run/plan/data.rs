@@ -46,12 +46,14 @@ impl Loss<'_> {
         }
         if gives_up_store(step) {
             return format!(
-                "the deploy may create `{name}` empty, in place of a stateful resource in another stack"
+                "the deploy may create `{name}` empty, in place of a stateful resource in another stack, whose data is \
+                 not carried over"
             );
         }
         if let Some(retained) = &step.leaves_behind {
             return format!(
-                "the deploy would create `{name}` ({type_name}) empty, although the stack has retained `{retained}` with its data"
+                "the deploy would create `{name}` ({type_name}) empty, although an earlier deploy retained \
+                 `{retained}` with its data"
             );
         }
         if let Some(property) = overwrites_secret(step) {
@@ -65,13 +67,17 @@ impl Loss<'_> {
             );
         }
         if !is_destroy && breaks_protection(step) {
-            return format!("the deploy may delete `{name}` ({type_name}), which its stack policy protected");
+            return format!(
+                "the deploy may delete `{name}` ({type_name}), which the stack policy protected in CloudFormation"
+            );
         }
         if !loses_data(step) {
-            return format!("the handler of `{name}` may empty a resource that has moved");
+            return format!(
+                "the custom resource `{name}` may delete the contents of a resource that has moved"
+            );
         }
         if let Some(companion) = companion(type_name) {
-            return format!("the handler of `{name}` may delete data of its {}", companion.target_type);
+            return format!("the custom resource `{name}` may delete data of its {}", companion.target_type);
         }
 
         let run = if is_destroy { "destroy" } else { "deploy" };
@@ -183,7 +189,7 @@ impl RunPlan<'_> {
         }
         if step.operation == Operation::Replace && abandons_data(step) {
             return Some(format!(
-                "to get the stateful resource of an earlier deploy back, find its run with {}, and use {}; otherwise ",
+                "to get the stateful resource of an earlier deploy back, find that deploy with {}, and run {}; otherwise ",
                 NextCommand::history([key]),
                 NextCommand::rollback_to([key], "RUN")
             ));
@@ -192,7 +198,10 @@ impl RunPlan<'_> {
             return Some(format!("leave it in AWS with {}, or ", release_command(key, leftover)));
         }
         if self.moves.offered.iter().any(|offer| offer.leaves(key) && offer.from.logical_id == *id) {
-            return Some("keep the resource with `--moves auto`, or ".to_owned());
+            return Some(
+                "if the resource was only renamed or moved, keep it with `--moves auto`; otherwise "
+                    .to_owned(),
+            );
         }
 
         let leaves = matches!(step.operation, Operation::Delete | Operation::Retain);

@@ -55,7 +55,8 @@ impl Users {
             "the old resources of {producer} were not deleted, because `{address}` of {} still refers to one of them",
             self.key
         );
-        Err(Error::new(Code::StackHasActiveImportsError, message).hint("deploy both stacks again"))
+        Err(Error::new(Code::StackHasActiveImportsError, message)
+            .hint("deploy both stacks again; that updates the reference, and then deletes the old resources"))
     }
 }
 
@@ -107,11 +108,12 @@ impl RunPlan<'_> {
                 let removed = RemovedResources::of_steps(deletes, owner.record());
                 let Some((export, id)) = user.retired_user_of(&removed) else { continue };
                 let message = format!(
-                    "{} cannot delete a resource that `{id}` of {} refers to, which is kept for the retired export `{export}`",
+                    "{} cannot delete a resource that `{id}` of {} refers to. `{id}` has left the app, but stays while \
+                     other stacks import the retired export `{export}`",
                     owner.key(),
                     user.key()
                 );
-                let hint = "first remove the import from the stacks that use that export and deploy them, or keep the resource until then";
+                let hint = "remove the import from the stacks that use that export, and deploy them first";
                 refusals.push(Error::new(Code::StackHasActiveImportsError, message).hint(hint));
             }
         }
@@ -123,7 +125,8 @@ impl RunPlan<'_> {
         let dependents = self.outside_dependents(stack.key(), edges, &[EdgeKind::Order]);
         (!dependents.is_empty() && stack.may_strand_dependents()).then(|| {
             format!(
-                "these stacks depend on {}, and may still use the old resources that it deletes now: {}",
+                "these stacks depend on {}, and may still use the old resources that it deletes now: {}; deploy them \
+                 too if they do",
                 stack.key(),
                 dependents.join(", ")
             )

@@ -53,8 +53,8 @@ impl FoundStack {
         let mut plan = stack_plan::destroy(&key, &record, retained)?;
         plan.warnings.extend(open_calls.iter().map(|id| {
             format!(
-                "the result of an AWS call for `{id}` of {key} is not known yet; the destroy also covers any \
-                resource that the call creates"
+                "an earlier deploy started to change `{id}` of {key}, and the result is not known yet; the destroy \
+                 also covers any resource that it created, so nothing has to be done"
             )
         }));
         let mut by_path: BTreeMap<StackPath, Record> = nested.clone();

@@ -30,7 +30,7 @@ use crate::stack_plan::{Operation, Plan, Step, changes_permissions};
 use crate::state::Record;
 
 const HINT_OF_DESTROY: &str =
-    "run the command with `--dry-run`, read what it would do, and run it again with `--plan ID`";
+    "run the command with `--dry-run`, which prints a plan and its id; then run it again with `--plan ID`";
 
 /// The refusals of a plan, and the results that the steps of its stacks need if there are none.
 #[derive(Debug, Default)]
@@ -134,8 +134,10 @@ fn needs_approval(reason: &str) -> Error {
 }
 
 fn not_imported(key: &RecordKey) -> Error {
-    Error::new(Code::CannotRelease, format!("CloudFormation has not imported {key}"))
-        .hint(format!("`handOver` is only a step of a release; run {}", NextCommand::release([key]).alone()))
+    Error::new(Code::CannotRelease, format!(
+        "{key} cannot be handed over to CloudFormation, because CloudFormation has not imported its resources"))
+        .hint(format!("do not set `handOver` in the input of an execution yourself; \
+             to return the stack to CloudFormation, run {}", NextCommand::release([key]).alone()))
 }
 
 struct Judge<'j> {
@@ -285,7 +287,8 @@ impl Judge<'_> {
                 let key = stack.key();
                 let end = stack.record().expiry();
                 if end.is_none_or(|end| end > external.now) {
-                    self.verdict.refuse([Error::new(Code::PlanOutdated, format!("{key} has not expired"))]);
+                    self.verdict.refuse([Error::new(Code::PlanOutdated, format!(
+                        "{key} has not expired, so the scheduled destroy leaves it alone; nothing has to be done"))]);
                 }
                 self.verdict.refuse(plan.check_unused(key, &self.edges, external).err());
             }
@@ -418,12 +421,14 @@ impl RunPlan<'_> {
                 let rollback_to =
                     restoration.map_or_else(|| "RUN~1".to_owned(), |restoration| restoration.point.name());
                 Some(error.hint(format!(
-                    "name only the other stacks, or deploy it without the protection and then run {}",
+                    "the rollback would destroy this stack: roll back only the other stacks, or deploy it with \
+                     `terminationProtection: false` and then run {}",
                     NextCommand::rollback_to([], &rollback_to)
                 )))
             }
             Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(
-                "put the stack back into the app, and deploy it once with `terminationProtection: false`",
+                "this deploy would destroy the stack, which has left the app: put it back, and deploy it once with \
+                 `terminationProtection: false`",
             )),
         }
     }
@@ -435,9 +440,9 @@ fn check_forgetting(plan: &Plan) -> Result<()> {
         |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);
     let Some(step) = plan.steps().find(is_removed) else { return Ok(()) };
     let message = format!(
-        "cdkd cannot stop managing these resources of {}, because redeploying its last successful template would \
-         also delete or replace `{}`",
+        "cdkd cannot stop managing these resources of {}. To do so it redeploys the stack's last successful template, \
+         and that would also delete or replace `{}`",
         plan.key, step.address
     );
-    Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this again"))
+    Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))
 }

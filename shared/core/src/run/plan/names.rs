@@ -122,11 +122,11 @@ fn find<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Result<&'c Candi
         [] => {
             let hint = match nearest(name, candidates.iter().map(|candidate| candidate.id)) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => "name its logical id, or its construct path if the run selects its stack".to_owned(),
+                None => "give `--recreate` the logical id of a deployed resource, and include its stack in the deploy".to_owned(),
             };
-            Err(refusal(name, "no stack of the run has deployed such a resource").hint(hint))
+            Err(refusal(name, "no stack in this deploy has a deployed resource with that name").hint(hint))
         }
-        [first, ..] => Err(refusal(name, "several stacks have it")
+        [first, ..] => Err(refusal(name, "several stacks have a resource with that name")
             .hint(format!("write `{}`", first.names.qualified(first.id)))),
     }
 }
@@ -136,7 +136,7 @@ fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
     let needs_name = schema.required.iter().any(|property| property == "Name");
     if needs_name && schema.create_only.iter().any(|path| path.to_string() == "Name") {
         return Err(refusal(name, "the new resource would need the same name as the existing one")
-            .hint("give it another `Name` in the app"));
+            .hint("give the resource another `Name` in the app, which replaces it"));
     }
     // The old one would be deleted last, and take along what the new one stands for.
     if facts(type_name).is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {

@@ -80,9 +80,13 @@ pub(crate) fn unfinished_departure(
 }
 
 fn move_not_finished(key: &RecordKey, moved: &str) -> Error {
-    let message = format!("{key} cannot be destroyed, because the move of {moved} is not finished");
-    Error::new(Code::CannotMove, message)
-        .hint("destroy both stacks together, or first deploy an app that has the resource in one of the two")
+    let message = format!(
+        "{key} cannot be destroyed, because the move of {moved} is not finished: an earlier deploy stopped partway, so \
+         two stacks share the resource"
+    );
+    Error::new(Code::CannotMove, message).hint(
+        "destroy both stacks together, or first deploy the app, with the resource in only one of the two",
+    )
 }
 
 impl DestroyOutlook {

@@ -86,12 +86,12 @@ impl RunPlan<'_> {
                 continue;
             }
             let message = format!(
-                "`{}` would lose its protection against data loss by moving to `{}`, because the installation's \
-                 parameter `NamedDataLossStacks` does not cover {to}",
+                "`{}` would lose its protection against data loss by moving to `{}`, because the parameter \
+                 `NamedDataLossStacks` of the cdkd installation does not list {to}",
                 moved.from, moved.to
             );
             let hint = format!(
-                "ask an administrator to add `{}` to that parameter, or accept it with `--allow-data-loss {}`",
+                "ask an administrator to add `{}` to that parameter, or accept losing the protection with `--allow-data-loss {}`",
                 to.stack, moved.from
             );
             errors.push(
@@ -111,7 +111,8 @@ fn of_cloudformation(key: &RecordKey, shared: &SharedWithCloudFormation) -> Erro
     let message = format!("{key} cannot delete `{physical_id}`, because CloudFormation also manages it");
     let hint = if owner == name.as_str() {
         format!(
-            "finish the interrupted release or adoption: run {} or {} again",
+            "a transfer of the stack between cdkd and CloudFormation was interrupted; finish it with {} to end up in \
+             CloudFormation, or with {} to end up in cdkd",
             NextCommand::release([key]),
             NextCommand::adopt([key])
         )
@@ -132,8 +133,8 @@ fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
     let config = &stack.deployment()?.stack.stack.inputs.config;
     let owner = stack.record().deploy().filter(|deploy| deploy.deployed)?.app.map(|app| app.name);
     (owner != config.app.as_ref().map(|app| app.name.clone())).then(|| {
-        let message = format!("another app deployed {} after this run read its state", stack.key());
-        Error::new(Code::PlanOutdated, message).hint("start the run again")
+        let message = format!("another app deployed {} while this deploy was starting", stack.key());
+        Error::new(Code::PlanOutdated, message).hint("run the command again")
     })
 }
 
@@ -143,10 +144,13 @@ fn imported_resources(stack: &StackPlan) -> Vec<Error> {
         step.operation == Operation::Delete && step.before.as_ref().is_some_and(ResourceState::is_imported)
     };
     let refusal = |step: &Step| {
-        let message =
-            format!("{} does not expire, because `{}` was imported into it", stack.key(), step.address);
+        let message = format!(
+            "{} does not expire, because the existing resource `{}` was imported into it, and would be destroyed too",
+            stack.key(),
+            step.address
+        );
         Error::new(Code::DataLossRefused, message)
-            .hint("destroy the stack yourself, or remove the expiry with `--expire-in never`")
+            .hint("destroy the stack yourself, or deploy it with `--expire-in never` to remove the expiry")
     };
     stack.plan().steps().filter(is_imported).map(refusal).collect()
 }

@@ -60,7 +60,7 @@ impl RunPlan<'_> {
                 let message = format!(
                     "{reader} looks up the SSM parameter `{name}`, but {key} deletes it earlier in the deploy"
                 );
-                let hint = "keep the parameter, or remove its use in the same deploy";
+                let hint = "keep the parameter in the app, or remove the lookup in the same deploy";
                 errors.push(Error::new(Code::ParameterNotFound, message).hint(hint));
             }
         }

@@ -81,7 +81,10 @@ impl<'c> RunPlanner<'c> {
             // `Fn::GetStackOutput` does not protect an output. So a follower whose output is gone gets a
             // warning, and the run goes on.
             Err(error) if is_follower && error.code() == Code::OutputNotFound => {
-                let warning = format!("{key} is not redeployed with the new values: {}", error.message());
+                let warning = format!(
+                    "{key} is not redeployed with the new values, and keeps its old ones: {}",
+                    error.message()
+                );
                 self.leave_alone(key, Some(warning));
                 return;
             }

@@ -374,8 +374,10 @@ impl RunPlan<'_> {
         let warning = |reader: view::Reader| {
             let view::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
-                ReaderEffect::Outdated => "keeps the old value until it is deployed again",
-                ReaderEffect::Loses => "may then refer to a resource that no longer exists",
+                ReaderEffect::Outdated => "keeps the old value until you deploy it again",
+                ReaderEffect::Loses => {
+                    "may then refer to a resource that no longer exists; deploy that stack too"
+                }
             };
             let source = if output.contains('.') { ", which may pass on a value of" } else { " of" };
             format!(
@@ -416,8 +418,10 @@ impl RunPlan<'_> {
             "{key} does not expire while these stacks read from it or depend on it: {}",
             abridged(&dependents, NAMED, ", ")
         );
-        Err(Error::new(Code::StackHasActiveImportsError, message)
-            .hint(format!("destroy those first, or destroy it anyway with {}", NextCommand::destroy([key]))))
+        Err(Error::new(Code::StackHasActiveImportsError, message).hint(format!(
+            "destroy those stacks first, or destroy the expired stack anyway with {}",
+            NextCommand::destroy([key])
+        )))
     }
 }
 
@@ -428,7 +432,8 @@ pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| {
         format!(
-            "these stacks read outputs of {key}, and keep their values: {}",
+            "these stacks read outputs of {key}, and keep their values: {}; remove these `Fn::GetStackOutput` \
+             references before you deploy them again",
             abridged(&names, NAMED, ", ")
         )
     })
@@ -439,7 +444,8 @@ pub fn warning_of_proxy_readers(key: &RecordKey, record: &Record) -> Option<Stri
     let outputs = Vec::from_iter(record.proxy_outputs());
     (!outputs.is_empty()).then(|| {
         format!(
-            "CloudFormation stacks may read these outputs of {key}, and are not updated with it: {}",
+            "CloudFormation stacks may read these outputs of {key}, and are not updated with it: {}; update any such \
+             stack yourself",
             abridged(&outputs, NAMED, ", ")
         )
     })

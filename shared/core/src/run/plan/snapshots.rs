@@ -38,14 +38,15 @@ impl StrandedSnapshot<'_> {
     fn message(&self) -> String {
         let Self { snapshot, source, deleted: (owner, id) } = self;
         format!(
-            "`{}` of {} holds an earlier configuration of `{}`, which still refers to `{id}`, but {owner} would delete that resource",
+            "{owner} would delete `{id}`, but `{}` of {} still refers to it: that version or deployment has an earlier \
+             configuration of `{}`",
             snapshot.id, snapshot.key, source.id
         )
     }
 
     fn hint(&self) -> String {
         format!(
-            "`--recreate {}.{}` recreates it in the same deploy",
+            "add `--recreate {}.{}` to create it again with the current configuration",
             self.snapshot.key.stack, self.snapshot.id
         )
     }

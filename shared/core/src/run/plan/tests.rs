@@ -214,7 +214,8 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
     assert_eq!(
         warnings(Some(triggers)),
         [
-            "`Filter` is deleted before it is replaced, so a rollback after an alarm can only recreate it",
+            "`Filter` is deleted before its replacement is created; if an alarm rolls the deploy back, the old resource can \
+             only be created again from scratch",
             "if an alarm rolls the deploy back, `Clicks` keeps its new RetentionPeriodHours, which no update can remove",
         ]
     );
@@ -437,7 +438,10 @@ fn p36_a_pinned_version_only_warns_of_a_delete_in_its_own_stack() {
     let plan = plan(&config, vec![api]);
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let warnings = plan.views(&ExternalState::default())[0].warnings.concat();
-    assert!(warnings.contains("still refers to `Jobs`"), "{warnings}");
+    assert!(
+        warnings.contains("would delete `Jobs`, but `Release` of Api (us-east-1) still refers to it"),
+        "{warnings}"
+    );
 }
 
 #[test]
@@ -680,7 +684,7 @@ fn a_new_stack_is_a_change_even_if_it_gets_no_resource() {
 
     let first = views(Record::new(&key("Api")));
     assert!(first[0].changes);
-    assert!(crate::render::plan::text(&first).contains("only the state record changes"));
+    assert!(crate::render::plan::text(&first).contains("only cdkd's state changes"));
 
     let second = views(record("Api", &json!({}), json!({})));
     assert!(!second[0].changes);

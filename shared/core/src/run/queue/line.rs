@@ -212,15 +212,17 @@ impl WaitingRun {
     fn comes_after(&self, first: &Self) -> Error {
         let Position { execution, .. } = &first.place;
         if first.is_reading() {
-            let message =
-                format!("`{execution}` was started earlier, and is still determining which stacks it needs");
+            let message = format!(
+                "the execution `{execution}` was started earlier, and may need the same stacks: it is still \
+                     determining which stacks it needs"
+            );
             return Error::new(Code::StackLocked, message).detail("holder", execution.as_str());
         }
 
         let error = Error::new(
             Code::StackLocked,
             format!(
-                "`{execution}` ({}) has waited for the same stacks since {}, and is ahead of this run in the queue",
+                "the execution `{execution}` ({}) has waited for the same stacks since {}, and is ahead of this run in the queue",
                 first.operation,
                 format_time(first.since),
             ),
@@ -236,8 +238,8 @@ impl WaitingRun {
     }
 
     fn superseded(by: &str) -> Error {
-        Error::new(Code::Superseded, format!("`{by}` has replaced this run, which was waiting in line"))
-            .hint("nothing was changed; the newer run deploys all stacks of this one")
+        Error::new(Code::Superseded, format!("the newer deploy `{by}` has replaced this one, which was still waiting in line"))
+            .hint("nothing was changed, and nothing has to be done: the newer deploy includes all stacks of this one")
             .detail("supersededBy", by)
     }
 }
@@ -324,7 +326,8 @@ mod tests {
     fn l18_whose_turn_it_is() {
         let after = |execution: &str, since: &str| {
             format!(
-                "StackLocked: `{execution}` (deploy) has waited for the same stacks since 2026-11-30 {since} UTC, and is ahead of this run in the queue"
+                "StackLocked: the execution `{execution}` (deploy) has waited for the same stacks since \
+                 2026-11-30 {since} UTC, and is ahead of this run in the queue"
             )
         };
         let web = || waiting("Web", 30);
@@ -350,7 +353,8 @@ mod tests {
             (
                 replaced(web()),
                 vec![],
-                "Superseded: `newer` has replaced this run, which was waiting in line".to_owned(),
+                "Superseded: the newer deploy `newer` has replaced this one, which was still waiting in line"
+                    .to_owned(),
             ),
             // A destroy is not replaced.
             (

@@ -33,9 +33,12 @@ pub fn check_size(stacks: usize, most: usize) -> Result<()> {
     if stacks <= most {
         return Ok(());
     }
-    Err(Error::new(Code::InvalidInput, format!("the run has {stacks} stacks, and may have at most {most}"))
-        .hint("deploy some of the stacks now, and the rest in another run")
-        .detail("stackCount", stacks))
+    Err(Error::new(
+        Code::InvalidInput,
+        format!("{stacks} stacks are selected, but cdkd takes at most {most} at a time"),
+    )
+    .hint("name fewer stacks, and run the command again for the rest")
+    .detail("stackCount", stacks))
 }
 
 /// The pass over the stacks to which a wave belongs.
@@ -345,7 +348,7 @@ impl WaveQueue {
 
     fn entry(&mut self, key: &RecordKey) -> Result<&mut Entry> {
         let found = self.stacks.get_mut(&id(key));
-        found.ok_or_else(|| Error::new(Code::InvalidState, format!("the run has no stack {key}")))
+        found.ok_or_else(|| crate::run::unknown_stack(key))
     }
 }
 
@@ -368,8 +371,9 @@ fn bytes(value: &impl Serialize) -> usize {
 }
 
 fn parse<'v, T: Deserialize<'v>>(value: &'v Value) -> Result<T> {
-    T::deserialize(value)
-        .map_err(|error| Error::new(Code::InternalError, format!("a list of stacks: {error}")))
+    T::deserialize(value).map_err(|error| {
+        Error::new(Code::InternalError, format!("cdkd could not write its list of stacks: {error}"))
+    })
 }
 
 #[cfg(test)]

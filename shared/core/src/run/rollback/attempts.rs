@@ -226,7 +226,7 @@ impl<'l> Attempts<'l> {
             WayBack::Destroy { .. } => format!("; {}", way.advice()),
         });
         Ok(Some(format!(
-            "the run `{}` was already rolled back, so the deploy of the run `{}` at {}{} is live{}",
+            "the deploy `{}` was already rolled back, so the deploy `{}` of {}{} is live{}",
             self.last.0.name,
             live.name,
             format_time(live.at),

@@ -56,7 +56,7 @@ impl CommitSearch<'_> {
             let message = format!("the history has no run or commit `{commit}` to roll back to");
             return Err(refusal(message)
                 .hint(format!(
-                    "{} lists the runs that changed a stack, with their commits",
+                    "{} lists the deploys that changed a stack, with their names and commits",
                     NextCommand::history([])
                 ))
                 .into());
@@ -100,8 +100,9 @@ impl CommitSearch<'_> {
             listed.push(format!("`{}` of {}", run.name, abridged(&stacks, NAMED, ", ")));
         }
         let message =
-            format!("the commit `{commit}` matches several runs: {}", abridged(&listed, NAMED, "; "));
-        Err(refusal(message).hint("name the stacks of one of them, such as `'Prod/*'`, or give `--to RUN`"))
+            format!("the commit `{commit}` matches several deploys: {}", abridged(&listed, NAMED, "; "));
+        Err(refusal(message)
+            .hint("name the stacks of one of them, such as `'Prod/*'`, or pass the name of one to `--to`"))
     }
 }
 
@@ -118,5 +119,5 @@ async fn newest_complete<'r, 'l, R: LogReader>(
     }
 
     let error = refusal(format!("no deploy of the commit `{commit}` has succeeded in all of its stacks"));
-    Err(error.hint(format!("`--to {commit}{BEFORE}` returns to what was deployed before it")).into())
+    Err(error.hint(format!("`--to {commit}{BEFORE}` returns to what was deployed before that commit")).into())
 }

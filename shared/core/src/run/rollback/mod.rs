@@ -64,7 +64,8 @@ pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String>
         .templates
         .values()
         .any(looks_up)
-        .then(|| format!("{key} looks up SSM parameters, and gets their current values"))
+        .then(|| format!(
+            "{key} looks up SSM parameters, and gets their current values: the rollback does not restore their earlier ones"))
 }
 
 impl RollbackPoint {
@@ -81,12 +82,12 @@ impl RollbackPoint {
         // which has to be undone.
         if kept.is_empty() && history.is_trimmed && undone.first().is_some_and(|first| !self.is_of(first)) {
             return Err(refusal(format!(
-                "the history of {key} no longer reaches back to the run `{}`",
+                "the history of {key} no longer reaches back to the deploy `{}`",
                 self.run
             ))
             .hint(
-                "choose a later run, or name only the other stacks; the installation's parameter \
-                    `KeptRevisions` sets how many deploys are kept",
+                "roll back to a later deploy, or name only the other stacks; the parameter `KeptRevisions` of the cdkd \
+                 installation sets how many deploys are kept",
             ));
         }
         Ok(undone)

@@ -128,7 +128,7 @@ struct Past<'p> {
 }
 
 fn hint_of_earlier_move(run: &str) -> String {
-    format!("the move began in an earlier run; to undo that too, run {}", super::before_run([], run))
+    format!("the move began in an earlier deploy; to undo that too, run {}", super::before_run([], run))
 }
 
 fn place(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
@@ -320,7 +320,7 @@ impl<'p> Past<'p> {
                     let both =
                         [name, &to.stack].map(|stack| RecordKey::new(stack.clone(), self.region.clone()));
                     format!(
-                        "name both stacks: {}",
+                        "roll back both stacks together: {}",
                         NextCommand::rollback_to(&both, &restoration.point.name())
                     )
                 };
@@ -371,7 +371,8 @@ impl<'p> Past<'p> {
             }
             if source.is_some() {
                 let message = format!(
-                    "`{now}` was being moved from `{}` at that time, so after the rollback neither stack would have it",
+                    "at the point to roll back to, `{now}` was still being moved from `{}`, so after the rollback \
+                     neither stack would have it",
                     way.first
                 );
                 let run = self.last_kept_run(&way.first.stack, point, log).unwrap_or("RUN");
@@ -382,7 +383,8 @@ impl<'p> Past<'p> {
                     way.first
                 );
                 errors.push(refusal(message).hint(
-                    "name that stack too, even if it has been renamed since; or deploy the earlier app with `--moves`",
+                    "add that stack to the command, even if it has been renamed since; or deploy the earlier version \
+                     of the app with `--moves`",
                 ));
             }
         }
@@ -405,11 +407,13 @@ impl<'p> Past<'p> {
                 || stack.record.pending_resources().any(|(other, _)| other == id);
             if was_retained && !is_known && stack.earlier_type(id) == Some(type_name) {
                 let message = format!(
-                    "`{}` was replaced and the earlier {type_name} was retained, but the history does not have its physical id",
+                    "`{}` was replaced and the earlier {type_name} was retained; the rollback needs the physical id of \
+                     the retained one, which cdkd did not save",
                     way.first
                 );
                 let hint = format!(
-                    "give its physical id with `--adopt {name}:{id}=ID`; to keep the current resource, give the id of that resource"
+                    "look up the physical id in AWS, and add `--adopt {name}:{id}=ID`; to keep the current resource, \
+                     give the id of that resource"
                 );
                 errors.push(refusal(message).hint(hint));
             }

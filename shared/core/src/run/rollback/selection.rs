@@ -44,7 +44,7 @@ pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
     else {
         return Ok(());
     };
-    let error = Error::new(Code::StackNotFound, format!("no stack `{unknown}` has a history"));
+    let error = Error::new(Code::StackNotFound, format!("cdkd has no deploy history of a stack `{unknown}`"));
     let hint = format!("{} lists the stacks by their names in AWS", NextCommand::history([]));
     Err(error.hint(hint).suggest(unknown, known()))
 }
@@ -164,9 +164,11 @@ impl<'a> RollbackScope<'a> {
             && let Some(later) =
                 undone.iter().find(|entry| !self.is_attempt(entry) && entry.occasion.is_deploy())
         {
-            let message =
-                format!("the run `{}` deployed {key} after the run `{}`", later.run, self.point.run);
-            return Err(refusal(message).hint(format!("to undo both, give `--to {}`", self.point.name())));
+            let message = format!(
+                "the deploy `{}` changed {key} after the deploy to be undone, `{}`",
+                later.run, self.point.run
+            );
+            return Err(refusal(message).hint(format!("to undo both, add `--to {}`", self.point.name())));
         }
         Ok(undone)
     }
@@ -254,8 +256,11 @@ impl<'a> RollbackScope<'a> {
         if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_own) {
             return Ok(());
         }
-        Err(refusal(format!("the run `{}` is not a deploy of the app `{app}`", self.run.name))
-            .hint("run the command in the folder of its own app, or name the stacks"))
+        Err(refusal(format!(
+            "the run `{}` is not a deploy of the app `{app}`, which is in the current folder",
+            self.run.name
+        ))
+        .hint("name the stacks to roll back, or run the command in the folder of the app that was deployed"))
     }
 
     /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is its first entry that is undone.
@@ -286,7 +291,7 @@ impl<'a> RollbackScope<'a> {
     }
 
     pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
-        format!("{key} is not rolled back with the other stacks of the run `{}`: {why}", self.run.name)
+        format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
     }
 
     /// Returns the other stacks of the unfinished moves of a rollback's stacks. A new stack gets its entry only in its turn.
@@ -335,14 +340,16 @@ impl<'a> RollbackScope<'a> {
         if !is_first || stacks.values().all(|stack| stack.record.is_new()) {
             return Ok(());
         }
-        let message =
-            format!("the run `{}` created all of its stacks, so there is no earlier deploy", self.run.name);
+        let message = format!(
+            "the deploy `{}` created all of its stacks, so there is no earlier deploy to roll back to",
+            self.run.name
+        );
         let existing = stacks.iter().filter(|(_, stack)| !stack.record.is_new()).map(|(key, _)| key);
         Err(refusal(message).hint(format!("to remove them, run {}", NextCommand::destroy(existing))))
     }
 }
 
 pub fn cannot_go_back(key: &RecordKey, first: &EntryKey, why: &str) -> Error {
-    refusal(format!("{key} cannot be rolled back to before the run `{}`: {why}", first.run))
-        .hint("roll back to a later run, name only the other stacks, or deploy the earlier app")
+    refusal(format!("{key} cannot be rolled back to before the deploy `{}`: {why}", first.run))
+        .hint("check out the earlier version of the app and deploy it, or name only the other stacks")
 }

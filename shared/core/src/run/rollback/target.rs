@@ -51,7 +51,7 @@ impl Log {
             Some(_) => format!("the names of several runs begin with `{name}`"),
         };
         Err(refusal(why).hint(format!(
-            "{} lists the runs that changed a stack; one that only updated consumers does not count",
+            "{} lists the deploys whose names you can pass to `--to`; one that only updated consumers does not count",
             NextCommand::history([])
         )))
     }
@@ -281,8 +281,10 @@ impl LastDeploy {
             Deployer::Caller(_) => "yours".to_owned(),
             Deployer::Anybody | Deployer::AppOfStacks => "these stacks".to_owned(),
         };
-        refusal(format!("the history has no deploy of {whose}"))
-            .hint(format!("name the stacks, or a run with `--to`; {} lists them", NextCommand::history([])))
+        refusal(format!("the history has no deploy of {whose}")).hint(format!(
+            "name the stacks to roll back, or a deploy with `--to`; {} lists both",
+            NextCommand::history([])
+        ))
     }
 
     /// Refuses to undo the last deploy if a rollback has already gone back further. The stacks would move
@@ -315,10 +317,10 @@ impl LastDeploy {
                 if undone.iter().any(|entry| entry.time() < attempts.first().at && entry.occasion.is_deploy())
                 {
                     let message = format!(
-                        "the run `{}` already rolled back the last deploy of {key}, and earlier ones too",
+                        "the rollback `{}` already rolled back the last deploy of {key}, and earlier ones too",
                         rollback.name
                     );
-                    let hint = format!("name the deploy that you want, such as `--to {}`", point.name());
+                    let hint = format!("name the deploy to return to, such as `--to {}`", point.name());
                     return Err(refusal(message).hint(hint).into());
                 }
             }
@@ -364,8 +366,9 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     if listed.len() < 2 {
         return Ok(());
     }
-    let message =
-        format!("you have deployed several apps, whose last runs are {}", abridged(&listed, NAMED, "; "));
-    Err(refusal(message)
-        .hint("run the command in the folder of the app, name its stacks, or give `--to RUN~1`"))
+    let message = format!(
+        "you have deployed several apps, so it is unclear which to roll back. Their last deploys are {}",
+        abridged(&listed, NAMED, "; ")
+    );
+    Err(refusal(message).hint("name the stacks to roll back, or run the command in the folder of the app"))
 }

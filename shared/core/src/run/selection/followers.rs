@@ -48,7 +48,7 @@ impl DeployedRevision {
     /// Says why the stack cannot be deployed again from its revision beside the selected stacks.
     pub fn obstacle_to_following(&self, key: &RecordKey, selection: &Selection) -> Option<String> {
         if let Some(address) = &self.deleted {
-            return Some(format!("a failed run deleted `{address}`"));
+            return Some(format!("a failed deploy deleted `{address}`"));
         }
 
         // The revision would claim a resource that has moved, and its exports, a second time.
@@ -98,11 +98,16 @@ impl RunStacks {
             }
             Some(Err(error)) => return Err(error.clone()),
             None => {
-                return Err(Error::new(Code::InternalError, format!("the revision of {key} was not read")));
+                return Err(Error::new(
+                    Code::InternalError,
+                    format!("the saved template of {key} was not read"),
+                ));
             }
         };
 
-        self.selection.notices.push(format!("{key} cannot be redeployed: {obstacle}"));
+        self.selection.notices.push(format!(
+            "{key} cannot be redeployed: {obstacle}; deploy its app to give it the new values of its imports"
+        ));
         Ok(None)
     }
 }

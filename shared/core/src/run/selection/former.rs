@@ -37,7 +37,8 @@ impl RunStacks {
                 let is_pruned = moves.let_prune(&key.stack, record, input);
                 let outcome = if is_pruned { "destroyed" } else { "removed" };
                 self.selection.notices.push(format!(
-                    "stack `{}` is included: the app no longer has it, and it is {outcome} once its resources have moved",
+                    "stack `{}` is included in this deploy: the app no longer has it, and it is {outcome} once its \
+                     resources have moved",
                     key.stack
                 ));
                 moves.pass_parameters_on(record, &targets, &mut self.inherited);

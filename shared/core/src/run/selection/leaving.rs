@@ -82,7 +82,7 @@ impl RunStacks {
             } else {
                 (StackReason::MoveSource, "is removed once its resources have moved")
             };
-            self.selection.notices.push(format!("stack `{}` is empty, and {outcome}", key.stack));
+            self.selection.notices.push(format!("stack `{}` is empty in the app, and {outcome}", key.stack));
 
             let leaving = LeavingStack { key: key.clone(), record: record.clone(), after };
             self.add_leaving(account, reason, vec![leaving])?;
@@ -105,7 +105,7 @@ fn has_no_resources(stack: &SelectedStack) -> Error {
     let name = &stack.name;
     let message = format!("the template of stack `{name}` has no resources, but the stack is deployed");
     Error::new(Code::InvalidTemplate, message).hint(format!(
-        "to remove it, run {}; if its resources are in other stacks now, keep them with `--moves auto`",
+        "to remove the stack, run {}; if its resources are in other stacks now, keep them with `--moves auto`",
         NextCommand::destroy([&stack.key()])
     ))
 }

@@ -177,7 +177,7 @@ fn a_stack_that_has_left_the_app_and_stays_can_still_follow() {
     assert_eq!(levels(&stacks), "Web | Old:Follower");
     assert_eq!(
         stacks.selection.notices,
-        ["the app `shop` no longer has Old (us-east-1): `--prune` destroys it"]
+        ["the app `shop` no longer has Old (us-east-1): the stack stays deployed; `--prune` destroys it"]
     );
 }
 
@@ -222,7 +222,12 @@ fn the_search_for_followers_ends_at_a_stack_that_cannot_follow() {
 
     let stacks = case(Code::UnsupportedStateVersion).select(input.clone()).unwrap();
     assert_eq!(levels(&stacks), "Web");
-    assert_eq!(stacks.selection.notices, ["Reports (us-east-1) cannot be redeployed: it cannot be read"]);
+    assert_eq!(
+        stacks.selection.notices,
+        [
+            "Reports (us-east-1) cannot be redeployed: it cannot be read; deploy its app to give it the new values of its imports"
+        ]
+    );
 
     // An error that may pass fails the step, which is then tried again.
     let error = case(Code::ServiceUnavailable).select(input).err().unwrap();

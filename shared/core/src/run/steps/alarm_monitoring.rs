@@ -35,8 +35,8 @@ pub enum AlarmProblem {
 impl AlarmProblem {
     /// Returns the error of a deploy that has not changed anything yet.
     pub(crate) fn before_deploy(&self, stacks: &[RecordKey]) -> Error {
-        Error::new(Code::AlarmTriggered, format!("{self}, so nothing is deployed")).hint(format!(
-            "undo the last deploy with {}, or name other alarms with `--rollback-trigger-alarm-arns`; the value `none` removes the alarms from the stacks",
+        Error::new(Code::AlarmTriggered, format!("{self}. It is a rollback trigger of the stacks, so nothing is deployed")).hint(format!(
+            "to deploy anyway, pass other alarms or `none` to `--rollback-trigger-alarm-arns`; to undo the last deploy, run {}",
             NextCommand::rollback(stacks)
         ))
     }
@@ -143,7 +143,8 @@ impl RollbackReport {
             Some((format!("the rollback is not complete in {}", list(&left)), hint))
         } else if !staged.is_empty() {
             let message = format!(
-                "this run was rolled back, but not an earlier run that stopped while it monitored the alarms of {}",
+                "this deploy was rolled back, but the changes of an earlier deploy are still live: it stopped while it \
+                 monitored the alarms of {}",
                 list(staged)
             );
             Some((message, format!("to undo both, run {}", NextCommand::rollback(staged))))
@@ -196,7 +197,7 @@ mod tests {
         assert!(
             hint(Outcome::DeletesPending, &[]).starts_with("the rollback is not complete in Db (us-east-1):")
         );
-        assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("not an earlier run"));
+        assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("an earlier deploy are still live"));
     }
 
     #[test]

@@ -42,7 +42,9 @@ pub fn warnings(
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(evaluation.warnings().cloned());
     warnings.extend(stack.parameters.unmatched.iter().map(|name| {
-        format!("parameter `{name}`: cdkd does not support the syntax of its AllowedPattern, so the value was not checked")
+        format!(
+            "parameter `{name}`: cdkd does not support the syntax of its AllowedPattern, so the value was not checked; \
+             make sure that it is valid")
     }));
     warnings.extend(warning_of_expiry(&plan.key, evaluation));
     warnings
@@ -119,8 +121,8 @@ pub fn check_destroyed(key: &RecordKey, record: &Record) -> Result<()> {
     if record.is_empty() {
         return Ok(());
     }
-    let message = format!("{} resources of {key} are still in the state", record.len());
-    Err(Error::new(Code::ProvisioningFailed, message).hint("start the run again"))
+    let message = format!("the destroy of {key} did not finish: {} of its resources are left", record.len());
+    Err(Error::new(Code::ProvisioningFailed, message).hint("run the command again"))
 }
 
 #[cfg(test)]

@@ -125,12 +125,12 @@ impl<'a> AssetStorages<'a> {
         let errors = refused.into_iter().map(|((kind, storage), asset)| {
             Error::new(
                 Code::AssetStorageNotAllowed,
-                format!("asset `{asset}` has to be published to {kind} `{storage}`, which this installation does not allow"),
+                format!("asset `{asset}` has to be published to {kind} `{storage}`, to which this cdkd installation may not publish"),
             )
             .hint(if self.own_storage.reserved.iter().any(|reserved| reserved == storage) {
-                "name another bucket: cdkd keeps its state in this one".to_owned()
+                "let the app's synthesizer publish to another bucket: cdkd keeps its state in this one".to_owned()
             } else {
-                format!("add `{storage}` to the parameter `AssetStorage` of cdkd's template")
+                format!("ask an administrator to add `{storage}` to the parameter `AssetStorage` of the cdkd installation")
             })
             .detail(kind, storage)
         });
@@ -185,8 +185,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
         }));
         for (id, reference) in done.left {
             rewritten.warnings.push(format!(
-                "`{id}` of stack `{name}` refers to `{reference}`, which is not an asset of the assembly, so the \
-                 reference is left unchanged"
+                "`{id}` of stack `{name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
+                 not publish it and leaves the reference unchanged; make sure that it exists"
             ));
         }
         rewritten.documents.push((path.to_owned(), serde_json::to_vec_pretty(&template).unwrap_or_default()));

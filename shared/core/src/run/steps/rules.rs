@@ -119,15 +119,16 @@ pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
                 abridged(&reasons, NAMED, "; ")
             };
             refuse(
-                format!("the review function refuses the plan: {why}"),
-                "change the app, or ask the administrators of the installation",
+                format!("the review function, which your administrators have set up to check deploys, refuses the plan: {why}"),
+                "change the app, or ask the administrators of the cdkd installation",
             )
         }
         Ok(_) => refuse(
-            "the response of the review function has no `allow` that is true or false".to_owned(),
+            "the review function, which has to allow each deploy, returned no decision: its response has no `allow` \
+             that is true or false".to_owned(),
             broken,
         ),
-        Err(why) => refuse(format!("the review function returned no decision: {why}"), broken),
+        Err(why) => refuse(format!("the review function, which has to allow each deploy, returned no decision: {why}"), broken),
     }
 }
 

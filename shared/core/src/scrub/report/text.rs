@@ -33,14 +33,17 @@ impl Report {
         let secrets = self.secrets();
         let heading = match secrets.len() {
             0 => "No secret in plain text was found.".to_owned(),
-            number => format!("{}. Rotate each that has not been rotated since.", Self::summary(number)),
+            number => format!("{} in cdkd's own files.", Self::summary(number)),
         };
         wrap(&mut out, 0, &heading);
         if !secrets.is_empty() {
             wrap(
                 &mut out,
                 0,
-                &format!("Then give the resources the new values with {}.", NextCommand::revert_drift([])),
+                &format!(
+                    "Rotate those not rotated since; {} sets the new values.",
+                    NextCommand::revert_drift([])
+                ),
             );
         }
 
@@ -100,7 +103,7 @@ impl Report {
         }
         for (remedy, place) in first_places {
             let name = if place.path.is_empty() { &place.object } else { &place.path };
-            wrap(out, 4, &format!("STILL THERE, for example at {name}: {remedy}"));
+            wrap(out, 4, &format!("not removed, for example at {name}: {remedy}"));
         }
     }
 
@@ -117,7 +120,7 @@ impl Report {
         }
         let order = self.order();
         if order.len() > 1 {
-            wrap(out, 2, &format!("Examine them in this order: {}", order.join(", ")));
+            wrap(out, 2, &format!("Scrub them in this order: {}", order.join(", ")));
         }
     }
 
@@ -151,7 +154,7 @@ impl Report {
 fn add_heading(out: &mut String, secret: &FoundSecret) {
     let rotated = match secret.rotated {
         Some(true) => "rotated since",
-        Some(false) => "NOT ROTATED SINCE",
+        Some(false) => "not rotated since",
         None => "not known whether it was rotated since",
     };
 
@@ -168,7 +171,7 @@ fn add_objects(out: &mut String, secret: &FoundSecret) {
             wrap(out, 6, path);
         }
         if let Some(remedy) = remedy {
-            wrap(out, 6, &format!("STILL THERE: {remedy}"));
+            wrap(out, 6, &format!("not removed: {remedy}"));
         }
     }
 }

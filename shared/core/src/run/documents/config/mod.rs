@@ -311,7 +311,8 @@ impl RunConfig {
 
     fn wrong_task(&self) -> Error {
         let Run { name, operation, .. } = &self.run;
-        let message = format!("the run `{name}` is a {operation}, and a step took it for the other");
+        let message =
+            format!("the run `{name}` is a {operation}, but cdkd started a step of another operation for it");
         Error::new(Code::InternalError, message)
     }
 }
@@ -376,7 +377,7 @@ impl DeployTask {
     /// Returns `InvalidState` if the run has no such stack.
     pub fn stack(&self, key: &RecordKey) -> Result<&StackConfig> {
         let found = self.stacks.iter().find(|stack| stack.stack == key.stack && stack.region == key.region);
-        found.ok_or_else(|| Error::new(Code::InvalidState, format!("the run has no stack {key}")))
+        found.ok_or_else(|| crate::run::unknown_stack(key))
     }
 }
 

@@ -101,12 +101,12 @@ impl UnplannedStack {
         for name in tree.unwritten_in_conditions()? {
             plan.warnings.push(format!(
                 "a condition uses the SSM parameter `{name}`, whose value is known only during the deploy; this plan \
-                 assumes that it differs from every value that it is compared with"
+                 assumes that each `Fn::Equals` with it is false"
             ));
         }
         for id in &self.open_calls {
             plan.warnings.push(format!(
-                "another run started to change `{id}`, and the result is not known yet; a deploy finishes that \
+                "another deploy started to change `{id}`, and the result is not known yet; a deploy finishes that \
                  change first, and may then make more changes than this plan shows"
             ));
         }
