@@ -18,6 +18,7 @@ pub mod drift;
 pub mod error;
 pub mod format;
 pub mod garbage;
+mod graph;
 mod html;
 pub mod input;
 pub mod json;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use crate::address::ResourceAddress;
-use crate::schedule::reachable;
+use crate::graph::reachable;
 use crate::schema::is_expanded;
 use crate::stack_plan::identity::{identities, is_other_type_of};
 use crate::state::{PendingDelete, Record, ResourceState};

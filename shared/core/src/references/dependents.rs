@@ -18,9 +18,9 @@ use super::scan::{self, Consumer, Scan};
 use super::{abridged, origins};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Error, Result};
+use crate::graph::reachable;
 use crate::name::{ExportName, RecordKey};
 use crate::safeguard::Safeguard;
-use crate::schedule::reachable;
 use crate::state::Provenance;
 
 #[cfg(test)]

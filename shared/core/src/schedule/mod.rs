@@ -8,10 +8,7 @@ pub use rate::{CallRate, backoff, is_throttled};
 
 use crate::address::ResourceAddress;
 use std::collections::{HashMap, HashSet};
-use std::hash::Hash;
 use std::iter;
-
-use indexmap::IndexSet;
 
 /// The steps of a plan with their state.
 #[derive(Clone, Debug, Default)]
@@ -174,23 +171,6 @@ impl Schedule {
     pub fn is_done(&self) -> bool {
         self.steps.iter().all(|step| self.done.contains_key(&step.id))
     }
-}
-
-/// Returns the items at the start, and all to which `next` leads from them, directly or through others.
-pub(crate) fn reachable<T: Clone + Eq + Hash>(
-    start: impl IntoIterator<Item = T>,
-    next: impl Fn(&T) -> Vec<T>,
-) -> IndexSet<T> {
-    let mut found = IndexSet::new();
-    let mut waiting = Vec::from_iter(start);
-    waiting.reverse();
-    while let Some(item) = waiting.pop() {
-        if !found.contains(&item) {
-            waiting.extend(next(&item).into_iter().rev());
-            found.insert(item);
-        }
-    }
-    found
 }
 
 /// Whether Lambda has refused an invocation because it is reactivating the function. It does that with functions that nobody has

@@ -23,11 +23,11 @@ use super::{
 };
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Error, Result};
+use crate::graph::reachable;
 use crate::name::LogicalId;
 use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
 use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};
-use crate::schedule::reachable;
 use crate::schema;
 use crate::schema::TypeSchema;
 use crate::secrets::attribute_store::{is_kept_credential, is_kept_on_suspicion};

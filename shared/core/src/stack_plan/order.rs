@@ -1,13 +1,14 @@
 //! Sorts resources by their dependencies, and finds the critical path.
 
 use std::borrow::Borrow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::hash::Hash;
 
 use indexmap::IndexMap;
 
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
+use crate::graph::{Cycle, topological_order};
 use crate::name::ResourceType;
 use crate::resource_types::facts;
 
@@ -19,50 +20,22 @@ use crate::resource_types::facts;
 pub(crate) fn dependencies_first<Id: Clone + Eq + Hash + Borrow<str>>(
     needs: &IndexMap<Id, Vec<Id>>,
 ) -> Result<Vec<Id>> {
-    // For each position, these say how many needs are not sorted yet, and which positions need it.
-    let mut waiting = vec![0_usize; needs.len()];
-    let mut dependents: Vec<Vec<usize>> = vec![Vec::new(); needs.len()];
-    for (position, list) in needs.values().enumerate() {
-        for need in list.iter().filter_map(|need| needs.get_index_of::<Id>(need)) {
-            dependents[need].push(position);
-            waiting[position] += 1;
-        }
+    let mut by_position = Vec::with_capacity(needs.len());
+    for direct in needs.values() {
+        by_position.push(direct.iter().filter_map(|need| needs.get_index_of::<Id>(need)).collect());
     }
-    // Taking the lowest ready position keeps the given order wherever the needs allow it. The sorts of
-    // `petgraph` do not promise that.
-    let mut ready: BTreeSet<usize> = (0..needs.len()).filter(|position| waiting[*position] == 0).collect();
-    let mut order: Vec<Id> = Vec::with_capacity(needs.len());
-    while let Some(position) = ready.pop_first() {
-        order.extend(needs.get_index(position).map(|(id, _)| id.clone()));
-        for &dependent in &dependents[position] {
-            waiting[dependent] -= 1;
-            if waiting[dependent] == 0 {
-                ready.insert(dependent);
-            }
-        }
-    }
-    if order.len() == needs.len() {
-        return Ok(order);
-    }
-    let message = format!("these depend on each other in a cycle: {}", circle(needs, &order).join(" → "));
-    Err(Error::new(Code::CircularDependency, message).hint("remove one of the references to break the cycle"))
-}
 
-/// Finds a circle among the ids that could not be sorted. The first id comes again at the end.
-fn circle<Id: Clone + Eq + Hash>(needs: &IndexMap<Id, Vec<Id>>, ordered: &[Id]) -> Vec<Id> {
-    let stuck = |id: &Id| needs.contains_key(id) && !ordered.contains(id);
-    let mut path: Vec<Id> = Vec::new();
-    let mut at = needs.keys().find(|id| stuck(id)).cloned();
-    while let Some(id) = at {
-        if let Some(start) = path.iter().position(|seen| *seen == id) {
-            let mut circle = path.split_off(start);
-            circle.push(id);
-            return circle;
+    let ids: Vec<&Id> = needs.keys().collect();
+    match topological_order(&by_position) {
+        Ok(order) => Ok(order.into_iter().map(|position| ids[position].clone()).collect()),
+        Err(Cycle(cycle)) => {
+            let names: Vec<&str> =
+                cycle.into_iter().map(|position| Borrow::<str>::borrow(ids[position])).collect();
+            let message = format!("these depend on each other in a cycle: {}", names.join(" → "));
+            Err(Error::new(Code::CircularDependency, message)
+                .hint("remove one of the references to break the cycle"))
         }
-        at = needs.get(&id).and_then(|list| list.iter().find(|need| stuck(need))).cloned();
-        path.push(id);
     }
-    path
 }
 
 /// Returns the length of the longest chain that waits for each id, itself included. `order` has dependencies

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use petgraph::adj::UnweightedList;
 use petgraph::algo::tred::dag_transitive_reduction_closure;
-use petgraph::graph::{DiGraph, NodeIndex};
-use petgraph::visit::{EdgeRef as _, IntoEdgeReferences as _, Topo, Walker as _};
+use petgraph::visit::{EdgeRef as _, IntoEdgeReferences as _};
 
-use crate::schedule::reachable;
+use crate::graph::{self, Cycle, reachable};
 
 /// The dependencies of each node. A dependency that is not a node of the graph itself counts as one without
 /// dependencies.
@@ -90,35 +89,17 @@ fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> De
 /// Sorts the nodes so that each comes after its dependencies. The error is a circle, as in
 /// [`sort_into_levels`].
 fn topological_order(dependencies: &Dependencies) -> Result<Vec<usize>, Vec<usize>> {
-    let mut graph = DiGraph::<usize, ()>::new();
-    let indices: BTreeMap<usize, NodeIndex> =
-        dependencies.keys().map(|&node| (node, graph.add_node(node))).collect();
-    for (node, direct) in dependencies {
-        graph.extend_with_edges(direct.iter().map(|dependency| (indices[dependency], indices[node])));
+    let nodes: Vec<usize> = dependencies.keys().copied().collect();
+    let mut by_position = Vec::new();
+    for direct in dependencies.values() {
+        by_position.push(direct.iter().filter_map(|node| nodes.binary_search(node).ok()).collect());
     }
-    // `Topo` leaves out the nodes of a circle, and all that depend on them.
-    let order: Vec<usize> = Topo::new(&graph).iter(&graph).map(|index| graph[index]).collect();
-    let mut waiting = dependencies.clone();
-    for node in &order {
-        waiting.remove(node);
-    }
-    if waiting.is_empty() { Ok(order) } else { Err(find_circle(&waiting)) }
-}
 
-/// Finds a circle among the nodes that still wait. Each of them waits for another one, so following the
-/// dependencies leads into a circle.
-fn find_circle(waiting: &Dependencies) -> Vec<usize> {
-    let mut path: Vec<usize> = waiting.keys().next().copied().into_iter().collect();
-    let mut positions: BTreeMap<usize, usize> = BTreeMap::new();
-    while let Some(&last) = path.last() {
-        if let Some(&start) = positions.get(&last) {
-            return path.split_off(start);
-        }
-        positions.insert(last, path.len() - 1);
-        let Some(&next) = waiting[&last].iter().find(|node| waiting.contains_key(node)) else { break };
-        path.push(next);
+    let nodes_at = |positions: Vec<usize>| positions.into_iter().map(|position| nodes[position]).collect();
+    match graph::topological_order(&by_position) {
+        Ok(order) => Ok(nodes_at(order)),
+        Err(Cycle(cycle)) => Err(nodes_at(cycle)),
     }
-    path
 }
 
 /// Removes the dependencies that follow from others. `sorted` contains all nodes after their dependencies.

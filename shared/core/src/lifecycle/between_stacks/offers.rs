@@ -7,13 +7,13 @@ use indexmap::IndexMap;
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
+use crate::graph::reachable;
 use crate::lifecycle::apply::Deploy;
 use crate::lifecycle::steps::StepEnd;
 use crate::name::ExportName;
 use crate::references::exports::{self, Published};
 use crate::run::steps::apply::is_raised;
 use crate::run::steps::resolve::outputs_without_values;
-use crate::schedule::reachable;
 use crate::stack_plan::Step;
 use crate::stack_plan::values::provenance::Tracer;
 use crate::template::OutputValue;

@@ -3,6 +3,7 @@
 use super::{Rollback, UndoScope, earlier_delete, has_returned};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
+use crate::graph::reachable;
 use crate::lifecycle::engine::{RecordedResource, finish};
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::special_types::stages::served_stage;
@@ -12,7 +13,6 @@ use crate::protocol::rollback::pending;
 use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::run::steps::apply::Work;
-use crate::schedule::reachable;
 use crate::stack_plan::removal::companions::deleted_target;
 use crate::stack_plan::{self, Operation, Step};
 use crate::state::tree::NESTED;

@@ -7,11 +7,11 @@ mod page;
 
 use std::collections::BTreeSet;
 
+use crate::graph::reachable;
 use crate::run::documents::config::StackOfLevel;
 use crate::run::queue::order::id;
 use crate::run::steps::apply::DoneStep;
 use crate::run::steps::finish::{RunResult, StackResult};
-use crate::schedule::reachable;
 
 /// Returns the page for a run, or `None` if the run did nothing to any resource. `levels` has the stacks of
 /// the run, as its configuration orders them, or nothing if that is not known.

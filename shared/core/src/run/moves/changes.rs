@@ -12,6 +12,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::Move;
 use crate::address::ResourceAddress;
+use crate::graph::reachable;
 use crate::json::strings;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
@@ -21,7 +22,6 @@ use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
 use crate::references::removed::RemovedResources;
 use crate::run::steps::begin::Begun;
-use crate::schedule::reachable;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
 /// Returns the first changes of a stack.

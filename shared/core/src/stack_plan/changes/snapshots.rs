@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
+use crate::graph::reachable;
 use crate::name::ResourceType;
 use crate::resource_types::{Snapshot, snapshot};
-use crate::schedule::reachable;
 use crate::schema::ValueType;
 use crate::stack_plan::identity::names;
 use crate::stack_plan::{Operation, Step};

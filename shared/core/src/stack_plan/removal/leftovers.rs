@@ -11,11 +11,11 @@ use serde_json::Value;
 
 use super::companions::works_on;
 use crate::address::ResourceAddress;
+use crate::graph::reachable;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::resource_types::is_stateless;
 use crate::safeguard::Safeguard;
-use crate::schedule::reachable;
 use crate::schema::is_custom;
 use crate::stack_plan::identity;
 use crate::stack_plan::ownership::Remnant;

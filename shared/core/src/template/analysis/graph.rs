@@ -1,11 +1,10 @@
 //! Finds the dependencies between the resources of a template.
 
-use std::collections::HashMap;
-
 use indexmap::IndexMap;
 
 use super::analyzer::{Analyzer, Context};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::graph::{Cycle, topological_order};
 use crate::name::LogicalId;
 use crate::template::syntax::path::Path;
 use crate::template::{Resource, Template, holds};
@@ -78,8 +77,13 @@ impl<'t> Graph<'t> {
 
     /// Returns an error that names a circular dependency, if there is one.
     pub(crate) fn circle_error(&self, template: &'t Template) -> Option<Error> {
+        let logical_ids: Vec<&LogicalId> = template.resources.keys().collect();
+        let by_position: Vec<Vec<usize>> =
+            logical_ids.iter().map(|id| self.edges.get(id).cloned().unwrap_or_default()).collect();
+        let Cycle(positions) = topological_order(&by_position).err()?;
+
         let circle: Vec<&str> =
-            find_circle(template, &self.edges)?.into_iter().map(LogicalId::as_str).collect();
+            positions.into_iter().map(|position| logical_ids[position].as_str()).collect();
         let place = TemplateLocation::stack(template.stack.as_str());
         let place = circle.first().map_or(place.clone(), |first| place.at(*first));
         let message = format!("resources depend on each other in a cycle: {}", circle.join(" → "));
@@ -101,48 +105,6 @@ fn exists(template: &Template, conditions: &IndexMap<String, bool>, logical_id: 
         .resources
         .get(logical_id)
         .is_some_and(|resource| holds(resource.condition.as_deref(), conditions))
-}
-
-/// Finds a circular dependency. Returns its logical ids in order, with the first one again at the end.
-fn find_circle<'t>(
-    template: &'t Template,
-    graph: &IndexMap<&'t LogicalId, Vec<usize>>,
-) -> Option<Vec<&'t LogicalId>> {
-    let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name);
-    // This is a depth-first search. It does not use recursion, because a chain of dependencies may have
-    // thousands of resources. The map says of each visited resource whether it is on the current path.
-    let mut on_path: HashMap<&LogicalId, bool> = HashMap::new();
-    for start in graph.keys() {
-        if on_path.contains_key(start) {
-            continue;
-        }
-        let mut path: Vec<(&LogicalId, std::slice::Iter<'_, usize>)> = Vec::new();
-        let mut next = Some(*start);
-        loop {
-            if let Some(logical_id) = next.take() {
-                on_path.insert(logical_id, true);
-                path.push((
-                    logical_id,
-                    graph.get(logical_id).map(|targets| targets.iter()).unwrap_or_default(),
-                ));
-            }
-            let Some((logical_id, targets)) = path.last_mut() else { break };
-            let Some(target) = targets.next().copied().and_then(name) else {
-                on_path.insert(logical_id, false);
-                path.pop();
-                continue;
-            };
-            match on_path.get(target) {
-                Some(true) => {
-                    let from = path.iter().skip_while(|(id, _)| *id != target).map(|(id, _)| *id);
-                    return Some(from.chain([target]).collect());
-                }
-                Some(false) => {}
-                None => next = Some(target),
-            }
-        }
-    }
-    None
 }
 
 #[cfg(test)]
