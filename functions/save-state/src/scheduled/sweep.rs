@@ -19,6 +19,7 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::abort::Keep;
 use cdkd_core::run::steps::finish::RunResult;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::schedule::backoff_from;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +74,7 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
 pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Result<Option<EndedExecution>> {
     for poll in 0..MAX_POLLS {
         if poll > 0 {
-            system::sleep(PAUSE * 2_u32.pow(poll - 1)).await;
+            system::sleep(backoff_from(PAUSE, poll - 1)).await;
         }
         if let Some(ended) = invocation.aws.executions.ended(execution).await? {
             return Ok(Some(ended));

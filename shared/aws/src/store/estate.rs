@@ -10,6 +10,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::references::extract::{self, RecordReferences, References};
 use cdkd_core::revision::lost::LostRecord;
+use cdkd_core::schedule::backoff_from;
 use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
 
@@ -205,7 +206,7 @@ impl EstateStore {
                 }
                 keys = busy;
                 in_flight = (in_flight / 4).max(1);
-                system::sleep(settings::jitter(PAUSE * 2_u32.pow(round))).await;
+                system::sleep(settings::jitter(backoff_from(PAUSE, round))).await;
             }
             found
         })

@@ -36,6 +36,7 @@ use aws_sdk_s3::Client;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::revision::lost::missing_bucket_hint;
 use cdkd_core::run::documents::assets::upload_changed;
+use cdkd_core::schedule::backoff_from;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
@@ -48,10 +49,13 @@ use crate::system;
 const NONCE: &str = "cdkd-write";
 /// How often a write or a delete is tried if S3 answers 409 (`ConditionalRequestConflict`).
 const CONFLICT_TRIES: u32 = 6;
+const CONFLICT_PAUSE: Duration = Duration::from_millis(40);
 /// How often an object is read that S3 lists but does not find.
 const HIDDEN_TRIES: u32 = 12;
+const HIDDEN_PAUSE: Duration = Duration::from_millis(25);
 /// How often a change of a document is tried if other writers are faster.
 const CHANGE_TRIES: u32 = 5;
+const CHANGE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The objects of one account.
 pub struct Store {
@@ -140,9 +144,14 @@ async fn wait_for_hidden(bucket: &str, key: &str, tries: u32) -> Result<()> {
         ));
     }
     if tries > 0 {
-        system::sleep(settings::jitter(Duration::from_millis(25 << tries.min(8)))).await;
+        pause(HIDDEN_PAUSE, tries.min(8)).await;
     }
     Ok(())
+}
+
+/// Waits before another try. `first` is the pause of attempt 0.
+async fn pause(first: Duration, attempt: u32) {
+    system::sleep(settings::jitter(backoff_from(first, attempt))).await;
 }
 
 impl Store {
@@ -333,7 +342,7 @@ impl Store {
                         if let Some(etag) = self.written_by(bucket, key, &nonce).await? {
                             return Ok(Written::Yes(etag));
                         }
-                        system::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
+                        pause(CONFLICT_PAUSE, tries).await;
                     }
                     Some(412) => {
                         return Ok(match self.written_by(bucket, key, &nonce).await? {
@@ -392,7 +401,7 @@ impl Store {
             if let Written::Yes(_) = self.put(bucket, key, body, condition).await? {
                 return Ok(true);
             }
-            system::sleep(settings::jitter(Duration::from_millis(50 << attempt))).await;
+            pause(CHANGE_PAUSE, attempt).await;
         }
         Err(Error::new(
             Code::StateConflict,
@@ -410,7 +419,7 @@ impl Store {
             let Err(failure) = request!(self.delete(bucket, key, etag)).await else { return Ok(true) };
             match failure.status {
                 Some(409) if tries < CONFLICT_TRIES => {
-                    system::sleep(settings::jitter(Duration::from_millis(40 << tries))).await;
+                    pause(CONFLICT_PAUSE, tries).await;
                 }
                 Some(412 | 404) if failure.code != "NoSuchBucket" => {
                     return Ok(self.find(bucket, key).await?.is_none());

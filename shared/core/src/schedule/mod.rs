@@ -4,7 +4,7 @@
 
 mod rate;
 
-pub use rate::{CallRate, backoff, is_throttled};
+pub use rate::{CallRate, backoff, backoff_from, is_throttled};
 
 use crate::address::ResourceAddress;
 use std::collections::{HashMap, HashSet};

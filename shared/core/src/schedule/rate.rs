@@ -84,7 +84,12 @@ pub fn is_throttled(code: &str) -> bool {
 /// Returns how long to wait before the next try. The time doubles with each try, up to 20
 /// seconds (requirement P7). The caller adds a random part.
 pub fn backoff(attempt: u32) -> Duration {
-    let doubled = Duration::from_millis(500) * (1 << attempt.min(10));
+    backoff_from(Duration::from_millis(500), attempt)
+}
+
+/// Does the same as [`backoff`] for failures that pass sooner or later than most. `first` is the pause of attempt 0.
+pub fn backoff_from(first: Duration, attempt: u32) -> Duration {
+    let doubled = first * (1 << attempt.min(10));
     doubled.min(Duration::from_secs(20))
 }
 
