@@ -595,30 +595,14 @@ mod tests {
 
     fn step(operation: Operation, logical_id: &str, entry: &ResourceState) -> Step {
         Step {
-            id: logical_id.into(),
-            stack: "P".into(),
-            address: logical_id.into(),
-            phase: Phase::Apply,
-            operation,
-            type_name: entry.resource_type().into(),
-            provisioner: ProviderKind::CloudControl,
-            identifier: None,
-            desired: Value::Null,
             before: Some(entry.clone()),
-            why: vec![],
-            needs: vec![],
-            weight: 1,
-            policy: None,
-            repoints: false,
-            may_replace: false,
-            refuses_replacement: false,
-            restores: None,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            has_empty_successor: false,
-            leaves_behind: None,
-            has_data_volume: false,
+            ..Step::new(
+                "P".into(),
+                logical_id.into(),
+                entry.resource_type().into(),
+                operation,
+                ProviderKind::CloudControl,
+            )
         }
     }
 

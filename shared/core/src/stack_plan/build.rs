@@ -587,31 +587,15 @@ impl Planner<'_> {
         let has_data_volume =
             state.as_ref().is_some_and(|old| super::removal::losses::has_data_volume(old, self.record));
 
+        let stack = self.tree.stack(&address.stack())?.key.stack.to_string();
         Ok(Step {
-            id: address.to_owned(),
-            stack: self.tree.stack(&address.stack())?.key.stack.to_string(),
-            address: address.to_owned(),
-            phase: Phase::Apply,
-            operation,
-            type_name: resource.type_name.clone(),
-            provisioner: provider,
             identifier: state.as_ref().map(|state| state.id().to_owned()),
             policy: Some(policy),
             desired,
             before: state,
             why,
-            needs: Vec::new(),
-            weight: 1,
-            repoints: false,
-            may_replace: false,
-            refuses_replacement: false,
-            restores: None,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            has_empty_successor: false,
-            leaves_behind: None,
             has_data_volume,
+            ..Step::new(stack, address.to_owned(), resource.type_name.clone(), operation, provider)
         })
     }
 }

@@ -98,30 +98,14 @@ mod tests {
 
     fn step(id: &str, type_name: &str, needs: &[&str]) -> Step {
         Step {
-            id: id.into(),
-            stack: "Web".to_owned(),
-            address: id.into(),
-            phase: Phase::Apply,
-            operation: Operation::Create,
-            type_name: type_name.into(),
-            provisioner: ProviderKind::CloudControl,
-            identifier: None,
-            desired: Value::Null,
-            before: None,
-            why: Vec::new(),
             needs: needs.iter().map(|need| (*need).into()).collect(),
-            weight: 1,
-            policy: None,
-            repoints: false,
-            may_replace: false,
-            refuses_replacement: false,
-            restores: None,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            has_empty_successor: false,
-            leaves_behind: None,
-            has_data_volume: false,
+            ..Step::new(
+                "Web".to_owned(),
+                id.into(),
+                type_name.into(),
+                Operation::Create,
+                ProviderKind::CloudControl,
+            )
         }
     }
 

@@ -86,32 +86,7 @@ mod tests {
     use serde_json::Value;
 
     fn step(id: &str, type_name: &str, operation: Operation) -> Step {
-        Step {
-            id: id.into(),
-            stack: "S".into(),
-            address: id.into(),
-            phase: Phase::Apply,
-            operation,
-            type_name: type_name.into(),
-            provisioner: ProviderKind::CloudControl,
-            identifier: None,
-            desired: Value::Null,
-            before: None,
-            why: Vec::new(),
-            needs: Vec::new(),
-            weight: 1,
-            policy: None,
-            repoints: false,
-            may_replace: false,
-            refuses_replacement: false,
-            restores: None,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            has_empty_successor: false,
-            leaves_behind: None,
-            has_data_volume: false,
-        }
+        Step::new("S".into(), id.into(), type_name.into(), operation, ProviderKind::CloudControl)
     }
 
     #[test]

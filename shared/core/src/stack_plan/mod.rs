@@ -359,6 +359,42 @@ impl Plan {
 }
 
 impl Step {
+    /// Returns a step of the apply phase for a resource without a state, properties or dependencies.
+    pub(crate) fn new(
+        stack: String,
+        address: ResourceAddress,
+        type_name: ResourceType,
+        operation: Operation,
+        provisioner: ProviderKind,
+    ) -> Self {
+        Self {
+            id: address.clone(),
+            stack,
+            address,
+            phase: Phase::Apply,
+            operation,
+            type_name,
+            provisioner,
+            provider: None,
+            identifier: None,
+            desired: Value::Null,
+            before: None,
+            why: Vec::new(),
+            needs: Vec::new(),
+            weight: 1,
+            policy: None,
+            repoints: false,
+            may_replace: false,
+            refuses_replacement: false,
+            restores: None,
+            exports: Vec::new(),
+            is_exposed: false,
+            has_empty_successor: false,
+            leaves_behind: None,
+            has_data_volume: false,
+        }
+    }
+
     /// Whether the step may delete its resource before the clean-up, to make room for the replacement. No type with data needs that.
     pub(crate) fn deletes_early(&self) -> bool {
         let is_first = |old| is_deleted_first(self.policy, old, &self.type_name);

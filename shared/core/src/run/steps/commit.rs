@@ -173,32 +173,7 @@ mod tests {
     }
 
     fn step(operation: Operation) -> Step {
-        Step {
-            id: "Q".into(),
-            stack: "P".into(),
-            address: "Q".into(),
-            phase: Phase::Apply,
-            operation,
-            type_name: "AWS::SQS::Queue".into(),
-            provisioner: ProviderKind::CloudControl,
-            identifier: None,
-            desired: Value::Null,
-            before: None,
-            why: Vec::new(),
-            needs: Vec::new(),
-            weight: 1,
-            policy: None,
-            repoints: false,
-            may_replace: false,
-            refuses_replacement: false,
-            restores: None,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            has_empty_successor: false,
-            leaves_behind: None,
-            has_data_volume: false,
-        }
+        Step::new("P".into(), "Q".into(), "AWS::SQS::Queue".into(), operation, ProviderKind::CloudControl)
     }
 
     #[test]

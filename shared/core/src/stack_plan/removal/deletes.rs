@@ -125,32 +125,18 @@ pub(crate) fn deletes_but(
         let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
 
         let dependents = needs.iter().filter(|(_, list)| list.contains(id));
+        let stack = address.stack().record_key(key).stack.to_string();
         steps.push(Step {
             id: id.clone(),
-            stack: address.stack().record_key(key).stack.to_string(),
-            address: address.clone(),
             phase: Phase::CleanUp,
-            operation,
-            type_name: state.type_name().to_owned(),
-            provisioner,
             identifier: Some(state.id().to_owned()),
-            desired: Value::Null,
             before: Some(state.clone()),
-            why: Vec::new(),
-            repoints: false,
-            may_replace: false,
-            refuses_replacement: false,
-            restores: None,
-            provider: None,
-            exports: Vec::new(),
-            is_exposed: false,
-            has_empty_successor: false,
-            leaves_behind: None,
             has_data_volume: has_data_volume(state, record),
             // Dependents go first.
             needs: dependents.map(|(other, _)| other.clone()).collect(),
             weight: weights.get(id).copied().unwrap_or(1),
             policy: Some(policy),
+            ..Step::new(stack, address.clone(), state.type_name().to_owned(), operation, provisioner)
         });
     }
 

@@ -221,31 +221,19 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
 
 /// Returns a step that changes nothing, so that the plan can say something about a resource.
 fn note_of(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Step {
+    let stack = address.stack().record_key(key).stack.to_string();
     Step {
-        id: address.clone(),
-        stack: address.stack().record_key(key).stack.to_string(),
-        address: address.clone(),
-        phase: Phase::Apply,
-        operation: Operation::Note,
-        type_name: state.type_name().to_owned(),
-        provisioner: choose(Subject::Existing(state)),
-        provider: None,
         identifier: Some(state.id().to_owned()),
         desired: state.properties().clone(),
         before: Some(state.clone()),
-        why: Vec::new(),
-        needs: Vec::new(),
-        weight: 1,
         policy: state.deletion_policy(),
-        repoints: false,
-        may_replace: false,
-        refuses_replacement: false,
-        restores: None,
-        exports: Vec::new(),
-        is_exposed: false,
-        has_empty_successor: false,
-        leaves_behind: None,
-        has_data_volume: false,
+        ..Step::new(
+            stack,
+            address.clone(),
+            state.type_name().to_owned(),
+            Operation::Note,
+            choose(Subject::Existing(state)),
+        )
     }
 }
 
