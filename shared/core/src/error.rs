@@ -43,17 +43,17 @@ macro_rules! codes {
                 match self { $(Code::$name => stringify!($name),)* }
             }
 
-            /// Returns the page that explains the error, in Markdown.
-            pub const fn page(self) -> &'static str {
-                match self {
-                    $(Code::$name => include_str!(concat!("../../../docs/reference/errors/", stringify!($name), ".md")),)*
-                }
-            }
-
             /// Returns what a caller can do about the error.
             pub const fn kind(self) -> Kind {
                 match self { $(Code::$name => Kind::$kind,)* }
             }
+        }
+
+        /// Calls a macro with the names of all codes. `cdkdctl` includes their pages with it, so that an edit of a page does not
+        /// rebuild this crate.
+        #[macro_export]
+        macro_rules! with_code_names {
+            ($callback:ident) => { $callback! { $($name)* } };
         }
     };
 }

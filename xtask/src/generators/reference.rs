@@ -19,8 +19,12 @@ const GENERATED: &str = "`cargo xtask test generated_page` writes this page from
 fn the_generated_page_of_errors_is_current() {
     let mut page = format!("# Errors\n\n`cdkdctl explain CODE` shows the page of an error. {GENERATED}\n\n");
     page.push_str("| code | what happened |\n|---|---|\n");
-    for (name, code) in Code::ALL.iter().map(|code| (code.name(), code)).collect::<BTreeMap<_, _>>() {
-        let (_, text) = code.page().split_once("## What happened\n\n").unwrap();
+    let mut names: Vec<&str> = Code::ALL.iter().map(|code| code.name()).collect();
+    names.sort_unstable();
+    for name in names {
+        let explanation =
+            fs::read_to_string(root().join(format!("docs/reference/errors/{name}.md"))).unwrap();
+        let (_, text) = explanation.split_once("## What happened\n\n").unwrap();
         let paragraph = text.split("\n\n").next().unwrap().replace('\n', " ");
         let sentence = paragraph.split(". ").next().unwrap().trim_end_matches(['.', ':']);
         writeln!(page, "| [{name}]({name}.md) | {sentence}. |").unwrap();

@@ -89,7 +89,7 @@ enum Command {
     /// Saves an HTML page that shows how long each step of a run took
     Timeline(inspect::runs::Timeline),
     /// Explains an error
-    Explain(inspect::stacks::Explain),
+    Explain(inspect::explain::Explain),
     /// Removes a stale lock left by a tool that crashed
     Unlock(inspect::stacks::OfStack),
     /// Detects changes made outside of cdkd, or reverts them

@@ -2,6 +2,7 @@
 //!
 //! A command that repairs or deletes something belongs in `maintain`. Start with `status`.
 
+pub(super) mod explain;
 pub(super) mod history;
 pub(super) mod outputs;
 pub(super) mod readers;
