@@ -27,8 +27,7 @@ pub trait Machine: Sized {
     /// What the machine returns at its end.
     type Output;
 
-    /// Takes the next step. `now` is. `replies` are the responses to the effects of
-    /// the last step, in their order. The first step gets none.
+    /// Takes the next step. `replies` are the responses to the effects of the last step, in their order. The first step gets none.
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self>;
 }
 

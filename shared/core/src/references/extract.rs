@@ -197,7 +197,7 @@ impl References {
         Some(Self { entries })
     }
 
-    /// Returns the document as it is stored. `now` is.
+    /// Returns the document as it is stored.
     pub fn to_bytes(&self, region: &Region, now: Timestamp) -> Vec<u8> {
         let stacks = self.entries.iter().map(|(name, (etag, extract))| {
             (name.as_str().into(), CachedReferences { etag: etag.into(), says: Cow::Borrowed(extract) })
@@ -309,7 +309,7 @@ mod reads {
 }
 
 /// Returns the document as it is stored, with the `ETag` and the extract of each record. Records that could
-/// not be read in full are left out. `now` is.
+/// not be read in full are left out.
 pub fn document<'e>(
     region: &Region,
     now: Timestamp,
