@@ -11,17 +11,19 @@ use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Del
 use cdkd_core::Code;
 use cdkd_core::assets::bucket_policy::with_tls_only;
 use cdkd_core::name::Region;
+use cdkd_core::protocol::stack_events::StackOperation;
 use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::text::several;
 use cdkd_http::Failure;
 use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, TemplateSource, UpdateOptions};
-use cdkd_http::validation::{FailedOperation, explain};
+use cdkd_http::validation::FailedOperation;
 use serde_json::{Value, json};
 
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::{DESCRIPTION, Package, defaults, unusable};
 use crate::session::time_limits::of_upload;
+use crate::stack_events::failure_reasons;
 
 /// The name of the CloudFormation stack that contains cdkd.
 const STACK: &str = "cdkd";
@@ -440,7 +442,7 @@ impl Client {
             // Events cost a request of their own, so they are read only during a long wait.
             if wait > Duration::from_secs(1) {
                 let events = self.events(stack_id).await?;
-                let done = events.iter().filter(|event| is_new_with_status(event, earlier, "_COMPLETE"));
+                let done = events.iter().filter(|event| is_new(event, earlier) && is_complete(event));
                 let done = done.filter_map(StackEvent::logical_resource_id).collect::<BTreeSet<_>>().len();
                 if done > logged {
                     logged = done;
@@ -470,20 +472,16 @@ impl Client {
     }
 
     async fn stack_failure(&self, stack_id: &str, earlier: &BTreeSet<String>, verb: &str) -> Error {
-        let events = self.events(stack_id).await.unwrap_or_default();
-        let failed = events.iter().rev().filter(|event| is_new_with_status(event, earlier, "_FAILED"));
-        let (of_stack, of_resources): (Vec<_>, Vec<_>) = failed
-            .filter_map(|event| Some((event.logical_resource_id()?, event.resource_status_reason()?)))
-            // CloudFormation cancels what is under way when something else has failed.
-            .filter(|(_, reason)| !reason.contains("cancelled"))
-            .partition(|(id, _)| *id == STACK);
-        let mut reasons: Vec<String> =
-            of_resources.iter().map(|(id, reason)| format!("\n  {id}: {reason}")).collect();
-        // The validation fails the stack itself, before any resource has an event.
-        if let ([], Some((_, reason))) = (&of_resources[..], of_stack.first()) {
-            let operation = FailedOperation { region: &self.region, stack: stack_id, change_set: None };
-            reasons.push(format!(" {}", explain(&self.config, operation, (*reason).to_owned()).await));
-        }
+        let mut events = self.events(stack_id).await.unwrap_or_default();
+        events.retain(|event| is_new(event, earlier));
+
+        let stack = FailedOperation { region: &self.region, stack: stack_id, change_set: None };
+        let operation = if verb == "delete" { StackOperation::Delete } else { StackOperation::Change };
+        let reasons: Vec<String> = failure_reasons(&self.config, stack, operation, &events)
+            .await
+            .iter()
+            .map(|reason| format!("\n  {reason}"))
+            .collect();
         let message = format!("CloudFormation could not {verb} the stack `cdkd`:{}", reasons.concat());
         Error::of(Code::InstallationFailed, message)
             .hint("correct the cause that CloudFormation gives, and run the command again")
@@ -568,8 +566,10 @@ impl Client {
     }
 }
 
-/// Whether an event is none of the `earlier` ones, and has a status that ends with `suffix`.
-fn is_new_with_status(event: &StackEvent, earlier: &BTreeSet<String>, suffix: &str) -> bool {
+fn is_new(event: &StackEvent, earlier: &BTreeSet<String>) -> bool {
     !event.event_id().is_some_and(|id| earlier.contains(id))
-        && event.resource_status().is_some_and(|status| status.as_str().ends_with(suffix))
+}
+
+fn is_complete(event: &StackEvent) -> bool {
+    event.resource_status().is_some_and(|status| status.as_str().ends_with("_COMPLETE"))
 }

@@ -30,6 +30,7 @@ mod runs;
 mod search;
 mod secrets;
 mod session;
+mod stack_events;
 mod stacks;
 mod upload;
 

@@ -8,6 +8,7 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region, ResourceType};
+use cdkd_core::protocol::stack_events::{StackEvent, StackOperation, failures};
 use cdkd_core::protocol::stack_status::outcome;
 use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
 use cdkd_core::provider::{Intent, Progress, ProviderKind, ProviderResult, Status, mark, schema_of};
@@ -48,40 +49,6 @@ pub struct SingleResourceStacks<'a> {
     pub run: &'a Run,
     /// The time that is kept free at the end of an invocation.
     pub margin: Duration,
-}
-
-/// Finds the event that says why the last operation on a stack has failed. The newest event comes first.
-fn cause(events: &[Value], operation: Operation) -> Option<&Value> {
-    let text = |event: &Value, name: &str| event[name].as_str().unwrap_or_default().to_owned();
-    let is_of_stack = |event: &Value| event["PhysicalResourceId"] == event["StackId"];
-    // Earlier operations may have failed for other reasons.
-    let is_start = |event: &&Value| {
-        let status = text(event, "ResourceStatus");
-        is_of_stack(event) && ["CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS"].contains(&status.as_str())
-    };
-    let is_failure = |event: &&Value| {
-        // The failure of one resource cancels the others.
-        let is_cancelled = text(event, "ResourceStatusReason").contains("cancelled");
-        let status = text(event, "ResourceStatus");
-        // What CloudFormation undoes afterwards may fail as well.
-        let is_of_operation = (status == "DELETE_FAILED") == (operation == Operation::Delete);
-        status.ends_with("_FAILED") && is_of_operation && !is_of_stack(event) && !is_cancelled
-    };
-    // If a macro fails, there are no resources yet. `OnFailure: DELETE` deletes the stack instead of rolling it back.
-    let is_rollback = |event: &&Value| {
-        let status = text(event, "ResourceStatus");
-        let has_failed = status.contains("ROLLBACK_IN_PROGRESS") || status == "DELETE_IN_PROGRESS";
-        has_failed && is_of_stack(event) && !text(event, "ResourceStatusReason").is_empty()
-    };
-    let recent = || events.iter().take_while(|event| !is_start(event));
-    // The validation fails the stack itself, before any resource has an event.
-    let is_refusal =
-        |event: &&Value| is_of_stack(event) && text(event, "ResourceStatusReason").contains("DescribeEvents");
-    recent()
-        .filter(is_failure)
-        .last()
-        .or_else(|| recent().find(is_refusal))
-        .or_else(|| recent().find(is_rollback))
 }
 
 /// Returns the outputs of a stack by their names.
@@ -519,22 +486,24 @@ impl SingleResourceStacks<'_> {
 
     /// Returns why the last operation on a stack has failed. Where a nested stack is the reason, its own reason says more.
     pub(super) async fn reason(&self, stack: &str, operation: Operation) -> String {
+        let operation =
+            if operation == Operation::Delete { StackOperation::Delete } else { StackOperation::Change };
         let mut stack = stack.to_owned();
         let mut reason = "CloudFormation gives no reason".to_owned();
         loop {
             let events = self.ask("DescribeStackEvents", json!({ "StackName": stack })).await;
-            let events = events.unwrap_or_default();
-            let events = events["StackEvents"].as_array().map(Vec::as_slice).unwrap_or_default();
-            let Some(failure) = cause(events, operation) else { return reason };
-            if let Some(text) = failure["ResourceStatusReason"].as_str() {
-                text.clone_into(&mut reason);
+            let events = StackEvent::parse_all(&events.unwrap_or_default());
+            let Some(&failure) = failures(&events, operation).first() else { return reason };
+            if !failure.resource_status_reason.is_empty() {
+                reason.clone_from(&failure.resource_status_reason);
             }
-            match failure["PhysicalResourceId"].as_str() {
-                Some(nested) if failure["ResourceType"] == NESTED && nested != failure["StackId"] => {
-                    nested.clone_into(&mut stack);
-                }
-                _ => return self.explain(&stack, None, reason).await,
+
+            let has_nested_stack =
+                failure.resource_type == NESTED && !failure.physical_resource_id.is_empty();
+            if !has_nested_stack || failure.is_about_stack() {
+                return self.explain(&stack, None, reason).await;
             }
+            stack.clone_from(&failure.physical_resource_id);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Finds out why the last operation on a stack of CloudFormation has failed.
 
 use cdkd_core::name::Region;
-use cdkd_core::protocol::stack_status::has_failed_rollback;
+use cdkd_core::protocol::stack_events::{StackEvent, StackOperation, failures};
 use cdkd_core::resource_types::Service;
 use cdkd_http::validation::FailedOperation;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::Aws;
 
@@ -19,24 +19,11 @@ pub(crate) async fn last_failure(
     let request =
         Service::CloudFormation.idempotent("DescribeStackEvents").with(json!({ "StackName": stack }));
     let response = services.ask(&request, region).await.ok()?;
-    let reason = reason(response["StackEvents"].as_array()?, logical_id)?;
-    Some(services.explain(FailedOperation { region, stack, change_set: None }, reason.to_owned()).await)
-}
+    let mut events = StackEvent::parse_all(&response);
+    if let Some(logical_id) = logical_id {
+        events.retain(|event| event.is_about_stack() || event.logical_resource_id == logical_id);
+    }
 
-/// The newest event comes first. A failure says more than the rollback that follows it.
-fn reason<'e>(events: &'e [Value], logical_id: Option<&str>) -> Option<&'e str> {
-    let status = |event: &'e Value| event["ResourceStatus"].as_str().unwrap_or_default();
-    let is_of_stack = |event: &Value| event["PhysicalResourceId"] == event["StackId"];
-    let is_start = |event: &'e Value| {
-        is_of_stack(event) && ["CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS"].contains(&status(event))
-    };
-    let counts =
-        |event: &Value| is_of_stack(event) || logical_id.is_none_or(|id| event["LogicalResourceId"] == id);
-    let reason_of =
-        |event: &'e Value| event["ResourceStatusReason"].as_str().filter(|reason| !reason.is_empty());
-    let mut recent = events.iter().take_while(|event| !is_start(event)).filter(|event| counts(event));
-    let mut failures = recent
-        .clone()
-        .filter(|event| status(event).ends_with("_FAILED") && !has_failed_rollback(status(event)));
-    failures.find_map(reason_of).or_else(|| recent.find_map(reason_of))
+    let reason = failures(&events, StackOperation::Change).first()?.resource_status_reason.clone();
+    Some(services.explain(FailedOperation { region, stack, change_set: None }, reason).await)
 }

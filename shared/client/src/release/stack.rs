@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
+use cdkd_core::protocol::stack_events::StackOperation;
 use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
 use cdkd_http::Failure;
@@ -12,6 +13,7 @@ use serde_json::Value;
 
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
+use crate::stack_events::failure_reasons;
 
 /// The time between two polls.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
@@ -108,18 +110,11 @@ impl ReleasedStack<'_> {
     pub(super) async fn reasons(&self) -> String {
         let events = self.api.describe_stack_events().stack_name(&self.name).send().await;
         let events = events.ok().and_then(|events| events.stack_events).unwrap_or_default();
-        let reasons = events.iter().filter_map(|event| {
-            let status = event.resource_status()?.as_str();
-            let reason = event.resource_status_reason()?;
-            let id = event.logical_resource_id().unwrap_or_default();
-            (status.ends_with("_FAILED") && !reason.contains("cancelled")).then(|| format!("{id}: {reason}"))
-        });
-        let mut reasons = reasons.take(3).peekable();
-        // After a refusal by the validation, all other failures are those of earlier operations.
-        match reasons.next_if(|reason| reason.contains("DescribeEvents")) {
-            Some(refusal) => self.explain(None, refusal).await,
-            None => reasons.collect::<Vec<_>>().join("; "),
-        }
+
+        let stack = FailedOperation { region: &self.region, stack: &self.name, change_set: None };
+        let mut reasons = failure_reasons(&self.client.config, stack, StackOperation::Change, &events).await;
+        reasons.truncate(3);
+        reasons.join("; ")
     }
 
     /// Does the same as [`explain`] for this stack.

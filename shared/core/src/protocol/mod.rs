@@ -15,6 +15,7 @@ pub mod lock;
 pub(crate) mod migration;
 pub mod rollback;
 pub mod stabilization;
+pub mod stack_events;
 
 pub mod stack_status;
 pub mod stack_update;

@@ -1,0 +1,171 @@
+//! Finds out from the events of a CloudFormation stack why its last operation has failed.
+
+use serde_json::Value;
+
+use super::stack_status::has_failed_rollback;
+
+/// An event as `DescribeStackEvents` returns it. A missing field is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackEvent {
+    pub stack_id: String,
+    pub logical_resource_id: String,
+    pub physical_resource_id: String,
+    pub resource_type: String,
+    pub resource_status: String,
+    pub resource_status_reason: String,
+}
+
+/// What CloudFormation was asked to do with the stack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StackOperation {
+    /// A create, an update or an import.
+    Change,
+    Delete,
+}
+
+impl StackEvent {
+    /// Reads the events of a response to `DescribeStackEvents`, of which the newest comes first.
+    pub fn parse_all(response: &Value) -> Vec<Self> {
+        let mut events = Vec::new();
+        for event in response["StackEvents"].as_array().into_iter().flatten() {
+            let text = |field: &str| event[field].as_str().unwrap_or_default().to_owned();
+            events.push(Self {
+                stack_id: text("StackId"),
+                logical_resource_id: text("LogicalResourceId"),
+                physical_resource_id: text("PhysicalResourceId"),
+                resource_type: text("ResourceType"),
+                resource_status: text("ResourceStatus"),
+                resource_status_reason: text("ResourceStatusReason"),
+            });
+        }
+        events
+    }
+
+    /// Whether the event is about the stack itself, and not about one of its resources.
+    pub fn is_about_stack(&self) -> bool {
+        self.physical_resource_id == self.stack_id
+    }
+
+    /// Whether CloudFormation's validation has refused the template. The reason then only refers to the API `DescribeEvents`.
+    pub fn is_refused_template(&self) -> bool {
+        self.is_about_stack() && self.resource_status_reason.contains("DescribeEvents")
+    }
+
+    fn starts(&self, operation: StackOperation) -> bool {
+        let starts_operation = match self.resource_status.as_str() {
+            "CREATE_IN_PROGRESS" | "UPDATE_IN_PROGRESS" | "IMPORT_IN_PROGRESS" => true,
+            // With `OnFailure: DELETE`, a delete is the end of a failed create.
+            "DELETE_IN_PROGRESS" => operation == StackOperation::Delete,
+            _ => false,
+        };
+        starts_operation && self.is_about_stack()
+    }
+
+    fn is_failed_resource(&self) -> bool {
+        // The failure of one resource cancels the others.
+        let is_cancelled = self.resource_status_reason.contains("cancelled");
+        self.resource_status.ends_with("_FAILED") && !self.is_about_stack() && !is_cancelled
+    }
+
+    /// Whether the event gives the reason of the whole stack. That is the only one if a macro fails, before any resource has an event.
+    fn is_failed_stack(&self) -> bool {
+        let status = self.resource_status.as_str();
+        let has_failed = status.ends_with("_FAILED") && !has_failed_rollback(status);
+        let is_rolling_back = status.ends_with("ROLLBACK_IN_PROGRESS") || status == "DELETE_IN_PROGRESS";
+        self.is_about_stack() && (has_failed || is_rolling_back) && !self.resource_status_reason.is_empty()
+    }
+}
+
+/// Returns the events that say why the last operation has failed, the first failure first. In `events`, the newest comes first.
+pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackEvent> {
+    let mut failed_resources = Vec::new();
+    let mut failed_stack = None;
+    let mut failed_afterwards = Vec::new();
+    for event in events {
+        // Older events belong to earlier operations, which may have failed for other reasons.
+        if event.starts(operation) {
+            break;
+        }
+        // The validation comes before any resource has an event, so all older failures are those of earlier operations too.
+        if event.is_refused_template() && failed_resources.is_empty() {
+            return vec![event];
+        }
+
+        if event.is_failed_resource() {
+            let is_delete = event.resource_status == "DELETE_FAILED";
+            if is_delete == (operation == StackOperation::Delete) {
+                failed_resources.insert(0, event);
+            } else {
+                failed_afterwards.insert(0, event);
+            }
+        } else if event.is_failed_stack() {
+            failed_stack = Some(event);
+        }
+    }
+
+    if !failed_resources.is_empty() {
+        return failed_resources;
+    }
+    // What fails in a rollback or a clean-up says less than the reason of the stack.
+    match failed_stack {
+        Some(event) => vec![event],
+        None => failed_afterwards,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the reasons that count. Each event is a logical id, a status and a reason, and the oldest comes first.
+    fn reasons(operation: StackOperation, events: &[[&str; 3]]) -> Vec<String> {
+        let event = |[id, status, reason]: &[&str; 3]| StackEvent {
+            stack_id: "Stack".to_owned(),
+            physical_resource_id: (*id).to_owned(),
+            resource_status: (*status).to_owned(),
+            resource_status_reason: (*reason).to_owned(),
+            ..StackEvent::default()
+        };
+        let events: Vec<StackEvent> = events.iter().rev().map(event).collect();
+        failures(&events, operation).iter().map(|event| event.resource_status_reason.clone()).collect()
+    }
+
+    #[test]
+    fn failures_of_earlier_operations_and_of_the_rollback_do_not_count() {
+        for start in ["UPDATE_IN_PROGRESS", "IMPORT_IN_PROGRESS"] {
+            let events = [
+                ["Queue", "UPDATE_FAILED", "old"],
+                ["Stack", start, "User Initiated"],
+                ["Table", "UPDATE_FAILED", "first"],
+                ["Topic", "CREATE_FAILED", "Resource creation cancelled"],
+                ["Role", "CREATE_FAILED", "second"],
+                ["Stack", "UPDATE_ROLLBACK_IN_PROGRESS", "The following resources failed"],
+                ["Role", "DELETE_FAILED", "afterwards"],
+            ];
+            assert_eq!(reasons(StackOperation::Change, &events), ["first", "second"]);
+        }
+    }
+
+    #[test]
+    fn a_second_delete_has_its_own_failure() {
+        let start = ["Stack", "DELETE_IN_PROGRESS", "User Initiated"];
+        let events = [start, ["Queue", "DELETE_FAILED", "old"], start, ["Table", "DELETE_FAILED", "new"]];
+        assert_eq!(reasons(StackOperation::Delete, &events), ["new"]);
+    }
+
+    #[test]
+    fn without_a_failed_resource_the_stack_gives_the_reason() {
+        let events = [["Stack", "CREATE_IN_PROGRESS", ""], ["Stack", "DELETE_IN_PROGRESS", "macro"]];
+        assert_eq!(reasons(StackOperation::Change, &events), ["macro"]);
+
+        let events = [["Queue", "UPDATE_FAILED", "old"], ["Stack", "UPDATE_FAILED", "Call DescribeEvents"]];
+        assert_eq!(reasons(StackOperation::Change, &events), ["Call DescribeEvents"]);
+    }
+
+    #[test]
+    fn an_update_whose_clean_up_fails_is_explained_by_that() {
+        let events =
+            [["Queue", "DELETE_FAILED", "in use"], ["Stack", "UPDATE_COMPLETE", "Update successful"]];
+        assert_eq!(reasons(StackOperation::Change, &events), ["in use"]);
+    }
+}
