@@ -1,6 +1,6 @@
 # What a deploy does, in the order of its steps. README.md explains fields and variables. A step that is only a name is
 # in shared.yaml; a `$name` that no step assigns is in expressions.yaml. After a change: `cargo xtask state-machines`.
-# By the folder in this comment, `cdkdctl` knows that the installation can cancel.
+# Released clients search for some words in the comments and names of states: see shared/client/src/features.rs.
 Comment: "Deploys the stacks of a cloud assembly without CloudFormation. An object below cancellations/ in the uploads bucket cancels it. Payloads: docs/reference/contracts.md."
 steps:
 
@@ -11,7 +11,6 @@ steps:
 - Reserve place: Later runs that may wait do so until this one knows its stacks
   call: save-state reservePlace
   payload: {execution: $execution.Id, started: $started}
-# By the file name in this comment, `cdkdctl` knows that an installation reads parts.
 - Read assembly: Opens and checks the assembly with the parts in its cdkd.parts.json, and orders its stacks
   call: read-assembly
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input}

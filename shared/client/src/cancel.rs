@@ -15,9 +15,7 @@ impl Client {
     /// # Errors
     /// Fails if the installation cannot cancel, or if the uploads bucket refuses the marker.
     pub async fn cancel(&self, execution: &str) -> Result<()> {
-        // Whoever may not read the definition can still write the marker.
-        let definition = self.definition(Machine::Deploy.name()).await;
-        if definition.is_ok_and(|definition| !definition.contains(cancellation::FOLDER)) {
+        if self.ignores_cancellations().await {
             let hint = format!(
                 "stop the deploy without a rollback with `aws stepfunctions stop-execution --execution-arn {execution}`; to cancel \
                  future deploys, run {}",

@@ -18,6 +18,7 @@ mod cancel;
 mod compatibility;
 mod error;
 mod expired;
+mod features;
 mod function_logs;
 mod functions;
 mod history;

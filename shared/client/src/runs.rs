@@ -23,7 +23,7 @@ const UNKNOWN: Duration = Duration::from_secs(30);
 const OUTAGE: Duration = Duration::from_mins(5);
 
 /// The state machine that can only plan. It is no [`Machine`], because earlier installations do not have it.
-const PLAN: &str = "cdkd-plan";
+pub(crate) const PLAN: &str = "cdkd-plan";
 
 /// A state machine of cdkd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,35 +203,6 @@ impl Client {
             }
             Err(failure) => Err(self.explain(failure, &format!("start `{machine}`"))),
         }
-    }
-
-    /// Whether the installed `cdkd-destroy` has a dry run. One that has none ignores `dryRun`, and destroys for real.
-    ///
-    /// # Errors
-    /// Fails if Step Functions refuses to describe the state machine.
-    pub async fn plans_destroys(&self) -> Result<bool> {
-        let definition = self.definition(Machine::Destroy.name()).await?;
-        let definition: Value = serde_json::from_str(&definition).unwrap_or_default();
-        Ok(definition["States"]["Plan destroy"].is_object())
-    }
-
-    /// Whether the installation is known to obey approvals, moves and refusals of data loss. An earlier one would ignore these with
-    /// a warning. They came together with `cdkd-plan`.
-    pub async fn obeys_guards(&self) -> bool {
-        self.definition(PLAN).await.is_ok()
-    }
-
-    /// Whether the installation is known to stop a deploy with `stopToAsk` for everything that a plan would ask about. An earlier one
-    /// would delete a resource instead of offering to move it.
-    pub async fn stops_to_ask(&self) -> bool {
-        self.definition(PLAN).await.is_ok_and(|definition| definition.contains("stopToAsk"))
-    }
-
-    /// Whether the installation is known to read the parts of an assembly.
-    pub(crate) async fn reads_parts(&self) -> bool {
-        self.definition(PLAN)
-            .await
-            .is_ok_and(|definition| definition.contains(cdkd_core::assembly::archive::parts::LIST))
     }
 
     pub(crate) async fn definition(&self, machine: &str) -> Result<String> {
