@@ -5,8 +5,8 @@ use cdkd_core::run::{Run, cancellation};
 use cdkd_core::{Code, NextCommand};
 use cdkd_http::Failure;
 
+use crate::Client;
 use crate::error::{Error, Result};
-use crate::{Client, Machine};
 
 impl Client {
     /// Asks an execution of `cdkd-deploy` to start nothing more, and to undo what it has not published. It fails with `Cancelled`,

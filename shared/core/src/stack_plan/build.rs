@@ -18,8 +18,8 @@ use super::rollback::resources::{ROLLBACK, Restoration, cancel_deletes, cannot_r
 use super::values::planned_values::{PlannedChange, PlannedResources};
 use super::values::recorded::can_be_read;
 use super::{
-    Operation, Phase, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested,
-    patch, replacement_policy, typical_seconds, weights, with_stack_tags,
+    Operation, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested, patch,
+    replacement_policy, typical_seconds, weights, with_stack_tags,
 };
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Error, Result};
@@ -96,7 +96,7 @@ pub(crate) fn build_restoring(
         let Some((stack, resource)) = tree.resource(id) else { continue };
 
         if is_passed_over(resource) {
-            let reason = facts(&resource.type_name).passed_over_because;
+            let reason = facts(&resource.type_name).plan.passed_over_because;
             warnings.extend(reason.map(|reason| format!("`{id}` is left out, because {reason}")));
             continue;
         }
@@ -222,12 +222,12 @@ pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logic
 /// Whether a resource is neither deployed nor recorded: the metadata of CDK, and what adds the stack of CloudFormation to an
 /// application.
 pub(super) fn is_passed_over(resource: &Resource) -> bool {
-    facts(&resource.type_name).is_passed_over.is_some_and(|is| is(&resource.properties))
+    facts(&resource.type_name).plan.is_passed_over.is_some_and(|is| is(&resource.properties))
 }
 
 /// Returns the warning that the type of a resource has about its properties.
 fn warning_of_type(step: &Step) -> Option<String> {
-    facts(&step.type_name).warning?(&step.id, &step.desired)
+    facts(&step.type_name).plan.warning?(&step.id, &step.desired)
 }
 
 /// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one. `left` is its delete.

@@ -2,6 +2,7 @@
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
+use clap::Args;
 
 use crate::screen::terminal::Terminal;
 

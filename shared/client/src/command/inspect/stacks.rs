@@ -1,7 +1,6 @@
 //! Commands that show what is deployed.
 
-use cdkd_client::{Client, Consumer, Error, Result};
-use cdkd_core::Code;
+use cdkd_client::{Client, Consumer, Result};
 use cdkd_core::assembly::manifests::automatic_output;
 use cdkd_core::name::RecordKey;
 use cdkd_core::text::one_line;
