@@ -133,7 +133,8 @@ impl Recording {
 
     fn check_adoption(&self) -> Result<Verdict, Verdict> {
         let (identifier, model) = self.created()?;
-        if facts(&self.schema.type_name).needs_lookup.is_some_and(|needs| needs(&self.physical_id)) {
+        if facts(&self.schema.type_name).migration.needs_lookup.is_some_and(|needs| needs(&self.physical_id))
+        {
             return Err(Verdict::Explained("an adoption asks EC2 for the identifier"));
         }
         schema::identifier(&self.schema, &model)

@@ -65,7 +65,7 @@ pub(crate) async fn decide(
         // Within a stack, an attachment gets another logical id without harm, so nobody is asked about that alone.
         if offered
             .iter()
-            .all(|moved| moved.from.stack == moved.to.stack && facts(&moved.type_name).is_attachment)
+            .all(|moved| moved.from.stack == moved.to.stack && facts(&moved.type_name).identity.is_attachment)
         {
             offered.clear();
         }

@@ -170,8 +170,9 @@ impl StackDescription {
 /// Whether the properties of a resource that cdkd manages depend on the `AWS::StackId`.
 fn uses_stack_id(template: &Value) -> bool {
     let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-    let mut managed = resources
-        .filter(|resource| facts(resource["Type"].as_str().unwrap_or_default()).is_passed_over.is_none());
+    let mut managed = resources.filter(|resource| {
+        facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none()
+    });
     managed.any(|resource| resource["Properties"].to_string().contains("AWS::StackId"))
 }
 

@@ -138,7 +138,7 @@ impl<'c> SecretComparison<'c> {
         let mut model = model.clone();
         for (name, property) in model.as_object_mut().into_iter().flatten() {
             // If AWS always returns a property, an empty text in it is one that somebody has emptied.
-            let may_be_withheld = !facts(&resource.type_name).always_returned.contains(name);
+            let may_be_withheld = !facts(&resource.type_name).drift.always_returned.contains(name);
             json::edit_strings(property, &mut |text| {
                 let lower_case = text.to_lowercase();
                 if may_be_withheld && text.is_empty()
@@ -233,7 +233,7 @@ pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
     accepted.add_changed_by_hand([text.property().as_str()]);
     let before = comparable(&accepted, &state.lifted());
     if schema.may_replace(&before, properties) || !schema.mutable() {
-        return facts(state.type_name()).is_replaced_for_secrets
+        return facts(state.type_name()).drift.is_replaced_for_secrets
             && state.stack().is_none()
             && fixed_identity(&schema, properties, properties).is_empty();
     }

@@ -148,7 +148,7 @@ impl<'d> Deploy<'d> {
 
         // An instance that boots before IAM knows its permissions does not try again.
         let is_changed = matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
-        if facts(target.type_name()).starts_instances && is_changed && target.has_new_permissions {
+        if facts(target.type_name()).timing.starts_instances && is_changed && target.has_new_permissions {
             engine.wait_for_permissions().await;
         }
 

@@ -335,7 +335,7 @@ impl<'h> Engine<'h> {
         let mut identities = BTreeSet::new();
         for RecordedResource { state, .. } in self.resources_of(address) {
             identities.extend(concerned(address, &state));
-            if let Some(embedded) = &facts(state.type_name()).embedded {
+            if let Some(embedded) = &facts(state.type_name()).identity.embedded {
                 let is_item = |identity: &&ResourceIdentity| {
                     identity.kind == embedded.type_name && identity.belongs_to(&state)
                 };

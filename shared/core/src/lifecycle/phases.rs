@@ -328,7 +328,7 @@ impl Engine<'_> {
 
     /// Lets deletes be repeated while something still uses their resources, if AWS frees one of these late (requirement P27).
     pub(super) async fn retry_deletes_while_in_use(&self, steps: &[Step]) -> Result<()> {
-        if steps.iter().any(|step| facts(&step.type_name).is_freed_late) {
+        if steps.iter().any(|step| facts(&step.type_name).timing.is_freed_late) {
             self.in_use_until.set(self.host.locked_since().await? + DELETE_RETRY_TIMEOUT);
         }
         Ok(())

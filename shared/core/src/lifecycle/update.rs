@@ -26,7 +26,7 @@ const INDEX_POLL: Duration = Duration::from_secs(2);
 impl Target<'_> {
     /// Returns the way through several updates, if a property changes that may need them.
     fn way_through(&self, state: &ResourceState) -> Option<IntermediateState> {
-        let way = facts(self.type_name()).intermediate_state?;
+        let way = facts(self.type_name()).update.intermediate_state?;
         schema::changed(self.type_name(), &self.before(state), &self.desired)
             .iter()
             .any(|name| name == way.property)

@@ -72,7 +72,7 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
         return vec![(type_name.to_owned(), arn.into())];
     }
     if !state.is_by_cloud_control()
-        && !facts(type_name).physical_id_is_identifier
+        && !facts(type_name).migration.physical_id_is_identifier
         && let Some(schema) = schema::lookup(type_name)
         && let Some(identifier) = tool_identifier(state)
             .or_else(|| schema::identifier(&schema, &model).map(Into::into))
@@ -89,7 +89,7 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
     let type_name = state.type_name();
     let id = state.id();
     let parts: Vec<&str> = id.split('|').collect();
-    match facts(type_name).tool_id {
+    match facts(type_name).migration.tool_id {
         Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id).map(Into::into),
         Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
             identifier(&parts, Some(state.properties())).map(Into::into)
@@ -108,7 +108,8 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
 /// Returns the ARN that Cloud Control wants, if the command line tool has not recorded it.
 fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
     let id = state.id();
-    let (attribute, arn) = facts(state.type_name()).unrecorded_arn?(&id.split('|').collect::<Vec<_>>())?;
+    let (attribute, arn) =
+        facts(state.type_name()).migration.unrecorded_arn?(&id.split('|').collect::<Vec<_>>())?;
     (model.get(attribute).is_none() && !id.starts_with("arn:")).then_some(arn)
 }
 

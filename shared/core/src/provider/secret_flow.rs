@@ -36,7 +36,7 @@ impl Address<'_> {
 
         states.extend(self.state);
         // Other resources of its service write into it, as policies do into a role.
-        if !facts(self.type_name).shared_lists.is_empty() {
+        if !facts(self.type_name).update.shared_lists.is_empty() {
             let others = record.resource_states().map(|(_, state)| state);
             states.extend(others.filter(|state| service(state.type_name()) == service(self.type_name)));
         }

@@ -116,7 +116,7 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
 pub(crate) fn has_to_remain(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
         || services::is_only_way(type_name)
-        || facts(type_name).is_created_once
+        || facts(type_name).migration.is_created_once
         || has_macro(properties)
 }
 
@@ -168,7 +168,7 @@ pub fn template(
 
     let mut outputs = Map::new();
     // The physical id of an API key contains the key, which no output may show.
-    if facts(&schema.type_name).parent_of_credential.is_none() {
+    if facts(&schema.type_name).identifier.parent_of_credential.is_none() {
         let reference = json!({ "Value": { "Ref": address } });
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
     }
@@ -256,7 +256,7 @@ fn is_attribute(name: &str) -> bool {
 pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
     let is_fixed = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
     properties.as_object_mut()?.retain(|name, _| is_fixed(name) || is_attribute(name));
-    (!facts(&schema.type_name).is_made_again_with_new_id).then_some(properties)
+    (!facts(&schema.type_name).cloudformation.is_made_again_with_new_id).then_some(properties)
 }
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
@@ -317,7 +317,7 @@ pub fn made_by(mark: &str) -> String {
 /// Returns the attributes with the names of their outputs.
 fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
     let listed = schema.read_only.iter().map(|path| path.segments().join("."));
-    let more = facts(&schema.type_name).more_attributes.iter();
+    let more = facts(&schema.type_name).attributes.more_attributes.iter();
     let all = listed
         .chain(more.map(|name| (*name).to_owned()))
         .filter(|name| !NO_ATTRIBUTES.contains(&name.as_str()));
@@ -334,7 +334,8 @@ pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
 
 /// Whether a resource with these properties has an attribute.
 fn has(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
-    let known = facts(&schema.type_name).conditional_attributes.iter().find(|(of, _)| attribute == *of);
+    let known =
+        facts(&schema.type_name).attributes.conditional_attributes.iter().find(|(of, _)| attribute == *of);
     known.is_none_or(|(_, condition)| {
         condition.is_some_and(|(name, values)| values.iter().any(|value| properties[name] == **value))
     })

@@ -78,7 +78,7 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
 fn was_true(condition: &str, template: &Value, record: &Record) -> Option<bool> {
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let is_always_recorded =
-            facts(resource["Type"].as_str().unwrap_or_default()).is_passed_over.is_none();
+            facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none();
         if resource["Condition"] == condition && is_always_recorded {
             return Some(record.view(logical_id).is_some());
         }

@@ -209,7 +209,7 @@ pub fn policy_after_release(template: &Value) -> Result<String> {
 /// Returns the inline policies of a resource.
 fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
     let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
-        let of = facts(&type_name).inline_policy_of?.to_owned();
+        let of = facts(&type_name).migration.inline_policy_of?.to_owned();
         let (name, owner) = identifier.split_once('|')?;
         let document = state.properties()["PolicyDocument"].clone();
         Some(InlinePolicy { of, owner: owner.to_owned(), name: name.to_owned(), document })
@@ -383,7 +383,8 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
     }
     if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
         // The stack retains it under its former logical id.
-        if stack == place.stack && schema::is_custom(type_name) && !facts(type_name).is_created_once {
+        if stack == place.stack && schema::is_custom(type_name) && !facts(type_name).migration.is_created_once
+        {
             return Ok(Way::Anew);
         }
         return refused(
@@ -412,9 +413,10 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
     }
     let has_name =
-        facts(type_name).coexists_without.is_none_or(|name| state.properties().get(name).is_some());
+        facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
     let is_found = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if services::is_only_way(type_name) && has_name || facts(type_name).is_created_once || !is_found {
+    if services::is_only_way(type_name) && has_name || facts(type_name).migration.is_created_once || !is_found
+    {
         return refused(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"

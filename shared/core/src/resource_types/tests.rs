@@ -29,57 +29,69 @@ fn the_types_of_a_service_are_in_one_file() {
 /// Returns the types that an entry names, each with the properties that it names of them.
 fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
     let mut own = [
-        facts.identified_by,
-        facts.name_scope,
-        facts.named_otherwise_by,
-        facts.minted_secrets,
-        facts.changing_identifier,
-        facts.also_create_only,
-        facts.not_sent_again,
-        facts.carried_out_again,
-        facts.shared_lists,
-        facts.no_snapshot_with,
-        facts.extended_by_aws,
-        facts.filled_by_aws,
-        facts.changed_by_aws,
-        facts.only_grows,
-        facts.more_attributes,
+        facts.identity.identified_by,
+        facts.identity.name_scope,
+        facts.names.named_otherwise_by,
+        facts.attributes.minted_secrets,
+        facts.identifier.changing_identifier,
+        facts.update.also_create_only,
+        facts.request.not_sent_again,
+        facts.request.carried_out_again,
+        facts.update.shared_lists,
+        facts.delete.no_snapshot_with,
+        facts.drift.extended_by_aws,
+        facts.drift.filled_by_aws,
+        facts.drift.changed_by_aws,
+        facts.update.only_grows,
+        facts.attributes.more_attributes,
     ]
     .concat();
     own.extend(
-        [facts.reference, facts.parent_of_credential, facts.parameter_name, facts.coexists_without]
-            .into_iter()
-            .flatten(),
+        [
+            facts.attributes.reference,
+            facts.identifier.parent_of_credential,
+            facts.plan.parameter_name,
+            facts.migration.coexists_without,
+        ]
+        .into_iter()
+        .flatten(),
     );
-    own.extend(facts.scope_outside_identifier.iter().chain(&facts.needed_macro).map(|pair| pair.0));
-    own.extend(facts.attribute_aliases.iter().chain(&facts.definition).map(|pair| pair.1));
-    own.extend(facts.versions.iter().filter(|name| **name != "Ref"));
-    own.extend(facts.reference_without.into_iter().flat_map(<[_; 2]>::from));
-    own.extend(facts.name_suffix.map(|suffix| suffix.when));
-    if let Naming::AnyCase(property, _) | Naming::LowerCase(property, _) = facts.naming {
+    own.extend(
+        facts
+            .identity
+            .scope_outside_identifier
+            .iter()
+            .chain(&facts.cloudformation.needed_macro)
+            .map(|pair| pair.0),
+    );
+    own.extend(facts.attributes.attribute_aliases.iter().chain(&facts.request.definition).map(|pair| pair.1));
+    own.extend(facts.attributes.versions.iter().filter(|name| **name != "Ref"));
+    own.extend(facts.attributes.reference_without.into_iter().flat_map(<[_; 2]>::from));
+    own.extend(facts.names.name_suffix.map(|suffix| suffix.when));
+    if let Naming::AnyCase(property, _) | Naming::LowerCase(property, _) = facts.names.naming {
         own.push(property);
     }
-    if let Properties::Only(names) = facts.always_returned {
+    if let Properties::Only(names) = facts.drift.always_returned {
         own.extend(names);
     }
-    for (attribute, condition) in facts.conditional_attributes {
+    for (attribute, condition) in facts.attributes.conditional_attributes {
         own.push(attribute);
         own.extend(condition.map(|(property, _)| property));
     }
-    let others = facts.usable_early_by.into_iter().flatten().chain(&facts.same_as);
+    let others = facts.timing.usable_early_by.into_iter().flatten().chain(&facts.identity.same_as);
     let mut named: Vec<_> = others.map(|other| (*other, Vec::new())).collect();
-    if let Some(embedded) = &facts.embedded {
+    if let Some(embedded) = &facts.identity.embedded {
         own.push(embedded.list);
         named.push((embedded.type_name, [embedded.fields, &[embedded.parent]].concat()));
     }
-    if let Some(expansion) = facts.expansion {
+    if let Some(expansion) = facts.identity.expansion {
         own.extend(expansion.shared.iter().chain(&expansion.reference));
         for &(list, part, target) in expansion.targets {
             own.push(list);
             named.push((part, [expansion.shared, &[target]].concat()));
         }
     }
-    for listed in facts.listed_resources {
+    for listed in facts.drift.listed_resources {
         own.push(listed.list);
         named.push((listed.item_type, vec![listed.owner]));
     }
@@ -116,9 +128,9 @@ fn types_and_properties_are_in_the_schemas() {
 #[test]
 fn only_types_with_generated_names_restrict_them() {
     for facts in all() {
-        let is_free = facts.name_suffix.is_none()
-            && facts.reserved_prefixes.is_empty()
-            && facts.named_otherwise_by.is_empty();
+        let is_free = facts.names.name_suffix.is_none()
+            && facts.names.reserved_prefixes.is_empty()
+            && facts.names.named_otherwise_by.is_empty();
         assert!(is_free || lookup(facts.name).unwrap().name.is_some(), "{}", facts.name);
     }
 }

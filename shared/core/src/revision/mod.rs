@@ -136,7 +136,7 @@ pub(crate) fn required_resources(template: &Value) -> impl Iterator<Item = &str>
     let is_required = |resource: &Value| {
         resource["Type"].as_str().is_some_and(|type_name| {
             let is_passed_over =
-                facts(type_name).is_passed_over.is_some_and(|is| is(&resource["Properties"]));
+                facts(type_name).plan.is_passed_over.is_some_and(|is| is(&resource["Properties"]));
             resource.get("Condition").is_none() && !is_passed_over
         })
     };

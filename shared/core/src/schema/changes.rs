@@ -24,9 +24,9 @@ pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> 
 pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
     let path = PropertyPath::new([name]);
     let facts = facts(&schema.type_name);
-    let may_replace = !facts.needs_write_only_again
+    let may_replace = !facts.request.needs_write_only_again
         && schema.conditional_create_only.iter().any(|fixed| fixed.covers(&path));
-    facts.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)
+    facts.request.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)
 }
 
 /// Returns the property that an operation of a patch changes.

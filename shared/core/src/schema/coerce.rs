@@ -16,7 +16,7 @@ use crate::resource_types::facts;
 /// dynamic reference that has not been resolved, scalars in the place of a list or an object, JSON in a
 /// string, places where the schema allows several types, and properties that the schema does not know.
 pub fn coerce(schema: &TypeSchema, properties: &mut Value) {
-    if let Some(correct) = facts(&schema.type_name).correct_names {
+    if let Some(correct) = facts(&schema.type_name).request.correct_names {
         correct(properties);
     }
 

@@ -24,7 +24,7 @@ pub struct ExpandedPart {
 }
 
 fn expansion(type_name: &str) -> Option<&'static Expansion> {
-    facts(type_name).expansion
+    facts(type_name).identity.expansion
 }
 
 /// Whether this is the type of a custom resource, which a Lambda function or an SNS topic creates.
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn expansions_agree_with_the_schemas() {
         for facts in crate::resource_types::all() {
-            let Some(expansion) = facts.expansion else { continue };
+            let Some(expansion) = facts.identity.expansion else { continue };
             assert!(lookup(facts.name).is_some_and(|schema| !schema.provisionable()));
             for (_, part, property) in expansion.targets {
                 let schema = lookup(part).unwrap_or_default();

@@ -178,7 +178,7 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
 impl TypeSchema {
     /// Returns how a resource with these properties takes tags, if it does.
     pub(crate) fn tagging_with(&self, properties: &Value) -> Option<&Tagging> {
-        let excluding = crate::resource_types::facts(&self.type_name).no_tags_with;
+        let excluding = crate::resource_types::facts(&self.type_name).request.no_tags_with;
         self.tagging.as_ref().filter(|_| excluding.iter().all(|name| properties.get(name).is_none()))
     }
 
@@ -193,11 +193,11 @@ impl TypeSchema {
     fn apply_facts(&mut self) {
         name::apply_naming_facts(self);
         let facts = facts(&self.type_name);
-        self.reference = facts.reference.map(str::to_owned).or(self.reference.take());
-        if facts.needs_template {
+        self.reference = facts.attributes.reference.map(str::to_owned).or(self.reference.take());
+        if facts.cloudformation.needs_template {
             self.handlers.clear();
         }
-        let also = facts.also_create_only.iter();
+        let also = facts.update.also_create_only.iter();
         self.create_only.extend(also.map(|property| PropertyPath::new([(*property).to_owned()])));
     }
 

@@ -317,18 +317,18 @@ fn parse_quantifier(text: &str) -> Option<(Option<usize>, &str)> {
 /// Applies the facts about a type to the rule for its name.
 pub(super) fn apply_naming_facts(schema: &mut TypeSchema) {
     let facts = facts(&schema.type_name);
-    match facts.naming {
+    match facts.names.naming {
         Naming::BySchema => {}
         Naming::Never => schema.name = None,
         Naming::AnyCase(property, max_length) | Naming::LowerCase(property, max_length) => {
-            let lower_case = matches!(facts.naming, Naming::LowerCase(..));
+            let lower_case = matches!(facts.names.naming, Naming::LowerCase(..));
             schema.name = Some(NameRule::new(property.to_owned(), max_length, lower_case, Some('-')));
         }
     }
     if let Some(naming) = &mut schema.name {
-        naming.suffix = facts.name_suffix;
-        naming.unless = facts.named_otherwise_by;
-        naming.reserved = facts.reserved_prefixes;
+        naming.suffix = facts.names.name_suffix;
+        naming.unless = facts.names.named_otherwise_by;
+        naming.reserved = facts.names.reserved_prefixes;
     }
 }
 
@@ -494,7 +494,7 @@ pub(super) mod tests {
     fn reviewed_types_and_properties_are_in_the_schemas() {
         for facts in crate::resource_types::all() {
             let (Naming::AnyCase(property, max_length) | Naming::LowerCase(property, max_length)) =
-                &facts.naming
+                &facts.names.naming
             else {
                 continue;
             };

@@ -23,7 +23,7 @@ pub struct SecretIdentifier<'a> {
 impl<'a> SecretIdentifier<'a> {
     /// Returns `None` unless the identifiers of this type have a credential.
     pub fn parse(type_name: &str, id: &'a str) -> Option<Self> {
-        let property = facts(type_name).parent_of_credential?;
+        let property = facts(type_name).identifier.parent_of_credential?;
         let of_arn = || Some((id.rsplit('/').nth(2)?, id.rsplit('/').next()?));
         let (parent, last) = id.split_once('|').or_else(of_arn)?;
         Some(Self { parent: (property, parent), last })

@@ -28,7 +28,7 @@ impl ValueType<'static> {
 
     /// Returns the type of the properties of a resource. A custom resource and a nested stack get each scalar as a text.
     pub fn of_resource(type_name: &str) -> Self {
-        if is_custom(type_name) || facts(type_name).gets_only_texts {
+        if is_custom(type_name) || facts(type_name).request.gets_only_texts {
             return Self::TEXT;
         }
         match lookup(type_name) {

@@ -420,7 +420,7 @@ impl<'c> Cleaner<'c> {
         let path = PropertyPath::new(self.path.get(at..).unwrap_or_default().iter().cloned());
         schema.is_create_only(&path)
             || schema.is_conditional_create_only(&path)
-            || facts(&schema.type_name).generator == Some(path.top())
+            || facts(&schema.type_name).update.generator == Some(path.top())
     }
 }
 

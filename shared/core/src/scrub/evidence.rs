@@ -277,7 +277,7 @@ fn add_chosen_by_handler(texts: &mut KnownTexts, state: &ResourceState) {
 fn add_fixed_properties(texts: &mut KnownTexts, state: &ResourceState) {
     let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let fixed = schema.create_only.iter().chain(&schema.conditional_create_only).map(PropertyPath::top);
-    for name in fixed.chain(facts(state.type_name()).generator) {
+    for name in fixed.chain(facts(state.type_name()).update.generator) {
         texts.add_all(&state.properties()[name]);
     }
 }

@@ -18,6 +18,7 @@ use crate::resource_types::{DeleteAction, Service, ServiceDelete, facts};
 /// Returns `null` if there are none.
 pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Value {
     facts(type_name)
+        .delete
         .delete_options
         .and_then(|options| options(properties, takes_snapshot))
         .unwrap_or_default()
@@ -25,7 +26,7 @@ pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Val
 
 /// Returns the update that a resource needs before its service can delete it.
 pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
-    facts(type_name).before_delete?(properties)
+    facts(type_name).delete.before_delete?(properties)
 }
 
 /// Returns the group and the permission of a rule without an id, as [`begin`] needs them.
@@ -49,14 +50,14 @@ pub(crate) fn is_rule(type_name: &str, identifier: &str) -> bool {
 }
 
 fn find(type_name: &str) -> Option<&'static DeleteAction> {
-    match facts(type_name).service_delete? {
+    match facts(type_name).delete.service_delete? {
         ServiceDelete::Action(action) => Some(action),
         _ => None,
     }
 }
 
 fn is_deleted_as(type_name: &str, way: ServiceDelete) -> bool {
-    facts(type_name).service_delete == Some(way)
+    facts(type_name).delete.service_delete == Some(way)
 }
 
 /// Whether the service goes on with a delete after it has answered.
@@ -74,7 +75,7 @@ pub(crate) fn takes_snapshot(type_name: &str) -> bool {
 /// delete resources of this type.
 pub fn identifiers(type_name: &str, physical_id: &str, properties: &Value) -> Option<Vec<String>> {
     let facts = facts(type_name);
-    match (facts.service_delete?, facts.deleted_identifiers) {
+    match (facts.delete.service_delete?, facts.delete.deleted_identifiers) {
         (ServiceDelete::Nothing, _) => Some(Vec::new()),
         (ServiceDelete::Action(_), Some(identifiers)) => identifiers(physical_id, properties),
         (ServiceDelete::Action(_), None) => Some(vec![physical_id.to_owned()]),

@@ -13,13 +13,15 @@ use crate::schedule::Needs;
 
 /// Whether others can use a resource of this type before AWS has finished it.
 pub(crate) fn is_usable_early(type_name: &ResourceType) -> bool {
-    facts(type_name).usable_early_by.is_some()
+    facts(type_name).timing.usable_early_by.is_some()
 }
 
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
 pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
-    let others = facts(needed).usable_early_by;
-    others.is_some_and(|others| others.contains(&dependent.as_str()) || facts(dependent).only_stores_names)
+    let others = facts(needed).timing.usable_early_by;
+    others.is_some_and(|others| {
+        others.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
+    })
 }
 
 /// Returns what each step of a plan waits for, in the order of the steps. `applies` has dependencies first, and
@@ -40,7 +42,8 @@ pub(crate) fn early_needs(
     for step in applies {
         let named: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
         // A route that exists has callers, whose requests would fail until its new target works.
-        let has_callers = step.operation != Operation::Create && facts(&step.type_name).passes_on_requests;
+        let has_callers =
+            step.operation != Operation::Create && facts(&step.type_name).timing.passes_on_requests;
         let early = |address: &ResourceAddress| {
             !has_callers
                 && types.get(address).is_some_and(|needed| can_use_early(&step.type_name, needed))
@@ -82,7 +85,7 @@ pub(crate) fn stabilize_later(
 ) -> BTreeSet<ResourceAddress> {
     let awaited: HashSet<&ResourceAddress> = needs.iter().flat_map(|needs| &needs.done).collect();
     let ids = applies.iter().filter(|step| {
-        facts(&step.type_name).stabilizes_later
+        facts(&step.type_name).timing.stabilizes_later
             && !awaited.contains(&step.id)
             && !exported.iter().any(|logical_id| step.address == logical_id.as_str())
     });

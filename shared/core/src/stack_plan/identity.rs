@@ -23,7 +23,7 @@ pub struct ResourceIdentity {
 
 /// Returns the same name for all types that can stand for one physical resource, such as a table and a global table.
 pub fn kind_of(type_name: &ResourceType) -> &str {
-    facts(type_name).same_as.unwrap_or(type_name)
+    facts(type_name).identity.same_as.unwrap_or(type_name)
 }
 
 /// Whether a physical id means the resource of a state, under another type than that has.
@@ -43,8 +43,12 @@ impl ResourceIdentity {
         let facts = facts(type_name);
         // The stored form of a secret does not tell whether two are the same.
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
-        let values: Option<Vec<String>> =
-            facts.identified_by.iter().map(|name| json::scalar(&properties[name]).filter(is_plain)).collect();
+        let values: Option<Vec<String>> = facts
+            .identity
+            .identified_by
+            .iter()
+            .map(|name| json::scalar(&properties[name]).filter(is_plain))
+            .collect();
         let mut name = values
             .filter(|values| !values.is_empty())
             .map(|values| values.join("|"))
@@ -70,9 +74,9 @@ impl ResourceIdentity {
         is_of_iam(&self.kind)
     }
 
-    /// See [`crate::resource_types::TypeFacts::is_attachment`].
+    /// See [`crate::resource_types::IdentityFacts::is_attachment`].
     pub fn is_attachment(&self) -> bool {
-        facts(&self.kind).is_attachment
+        facts(&self.kind).identity.is_attachment
     }
 }
 
@@ -135,7 +139,7 @@ pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described>
 /// Returns the attachments that a resource has in a list if it has these properties, such as the policies of
 /// a role.
 pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
-    let Some(embedded) = &facts(state.type_name()).embedded else { return Vec::new() };
+    let Some(embedded) = &facts(state.type_name()).identity.embedded else { return Vec::new() };
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
     let describe = |item: &Value| {
         let mut item = item.clone();

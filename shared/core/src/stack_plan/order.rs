@@ -60,7 +60,7 @@ pub fn weights(
 
 /// Returns about how many seconds AWS needs to create a resource of this type. This only decides what is started first.
 pub fn typical_seconds(type_name: &ResourceType) -> u64 {
-    facts(type_name).typical_seconds
+    facts(type_name).timing.typical_seconds
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ fn is_legacy_remnant(state: &ResourceState) -> bool {
 
     // A part of a resource, such as the policy on one of several roles, was stored without properties too.
     let has_no_properties = state.properties().as_object().is_some_and(Map::is_empty);
-    facts(type_name).is_attachment && has_no_properties
+    facts(type_name).identity.is_attachment && has_no_properties
 }
 
 /// Whether AWS has generated a part of an identifier, as in `vpc-0a1b2c3d4e`. No earlier resource can have had such an identifier.

@@ -25,7 +25,7 @@ impl ResourceState {
 
     /// Returns until when the service may work on that request.
     pub(crate) fn busy_until(&self) -> Option<Timestamp> {
-        Some(self.given_up_at()? + Duration::from_mins(facts(self.type_name()).update_minutes))
+        Some(self.given_up_at()? + Duration::from_mins(facts(self.type_name()).timing.update_minutes))
     }
 }
 

@@ -607,7 +607,7 @@ impl PendingDelete {
     pub fn is_held_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let type_name = state.type_name();
         crate::state::is_same(&self.state, state)
-            && !crate::resource_types::facts(type_name).is_attachment
+            && !crate::resource_types::facts(type_name).identity.is_attachment
             && (!schema::is_custom(type_name) || self.address() == address)
     }
 }

@@ -39,15 +39,15 @@ pub(crate) const STACK_PREFIX: &str = "cdkd-resource-";
 /// Whether resources of a type can have such attributes.
 pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
-    facts.acts_on_any_policy
-        || facts.may_wait_for_signals
-        || facts.has_user_data_of_group
-        || !facts.update_policies.is_empty()
-        || facts.needed_macro.is_some()
+    facts.cloudformation.acts_on_any_policy
+        || facts.cloudformation.may_wait_for_signals
+        || facts.cloudformation.has_user_data_of_group
+        || !facts.cloudformation.update_policies.is_empty()
+        || facts.cloudformation.needed_macro.is_some()
 }
 
 fn macros() -> impl Iterator<Item = (&'static str, &'static str)> {
-    resource_types::all().filter_map(|facts| facts.needed_macro)
+    resource_types::all().filter_map(|facts| facts.cloudformation.needed_macro)
 }
 
 /// Whether only a macro can carry out a property.
@@ -65,7 +65,7 @@ pub(super) fn needed_macro(
     type_name: &ResourceType,
     properties: &Value,
 ) -> Option<(&'static str, &'static str)> {
-    facts(type_name).needed_macro.filter(|(property, _)| properties.get(property).is_some())
+    facts(type_name).cloudformation.needed_macro.filter(|(property, _)| properties.get(property).is_some())
 }
 
 /// Returns the logical id of a resource for which a macro makes a nested stack.
@@ -141,6 +141,7 @@ pub(super) fn move_attributes(resources: &mut IndexMap<LogicalId, Resource>, sta
 fn has_update_by_cloudformation(resource: &Resource) -> bool {
     let has_any = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
     let facts = facts(&resource.type_name);
-    facts.acts_on_any_policy && (has_any(&resource.update_policy) || has_any(&resource.creation_policy))
-        || facts.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
+    facts.cloudformation.acts_on_any_policy
+        && (has_any(&resource.update_policy) || has_any(&resource.creation_policy))
+        || facts.cloudformation.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
 }

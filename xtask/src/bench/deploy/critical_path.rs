@@ -181,7 +181,7 @@ impl Durations {
         let ids = resources.as_object().into_iter().flat_map(|all| all.keys());
         let end = |id: &String| {
             let ends = self.ends(resources, id, operation, earliest, &mut known);
-            if facts(type_of(&resources[id])).stabilizes_later { ends.usable } else { ends.done }
+            if facts(type_of(&resources[id])).timing.stabilizes_later { ends.usable } else { ends.done }
         };
         (ids.map(end).fold(0.0, f64::max), known)
     }

@@ -253,7 +253,8 @@ fn managed_again(stack: &Stack) -> Error {
 fn incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
     for (logical_id, physical_id) in &mut stack.resources {
         let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
-        if facts(type_name.unwrap_or_default()).needs_lookup.is_some_and(|needs| needs(physical_id)) {
+        if facts(type_name.unwrap_or_default()).migration.needs_lookup.is_some_and(|needs| needs(physical_id))
+        {
             let mut text = physical_id.to_string();
             visit(&mut text);
             *physical_id = text.into();

@@ -290,7 +290,7 @@ impl SelectedStack {
     /// Whether the stack, or one nested in it, adds types to the registry of the account. Other stacks of the run may need them.
     pub fn changes_registry(&self) -> bool {
         let has_any = |template: &[u8]| {
-            let mut types = resource_types::all().filter(|facts| facts.changes_registry);
+            let mut types = resource_types::all().filter(|facts| facts.plan.changes_registry);
             types.any(|facts| memchr::memmem::find(template, facts.name.as_bytes()).is_some())
         };
         self.all_templates().any(has_any)

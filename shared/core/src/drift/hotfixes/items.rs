@@ -25,7 +25,7 @@ impl PlannedUpdate<'_> {
         let facts = facts(&schema.type_name);
         let is_direct = self.step.provider == Some(ProviderKind::Service);
         let has_tags = schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [list]);
-        let is_shared = facts.shared_lists.contains(&list);
+        let is_shared = facts.update.shared_lists.contains(&list);
         if !(has_tags || is_shared || is_direct && is_updated_by_item(&schema.type_name, list)) {
             return None;
         }

@@ -110,7 +110,7 @@ impl<'p> PlannedUpdate<'p> {
 
         for change in differences_as(ValueType::of_resource(type_name), &self.before, &self.desired) {
             let is_code =
-                is_new_code(&change) || facts(type_name).not_sent_again.contains(&top(&change.path));
+                is_new_code(&change) || facts(type_name).request.not_sent_again.contains(&top(&change.path));
             let passes_value_on = match (&change.before, &change.after) {
                 (Some(Value::String(before)), Some(Value::String(after))) => {
                     Preview::parse(after).may_become(before)

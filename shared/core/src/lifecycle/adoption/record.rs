@@ -118,7 +118,8 @@ impl Engine<'_> {
         if names.is_empty() {
             return Ok(());
         }
-        let fixed = facts(target.type_name()).replaced_because.and_then(|because| because(model, &wanted));
+        let fixed =
+            facts(target.type_name()).update.replaced_because.and_then(|because| because(model, &wanted));
         if let Some(fixed) = fixed.filter(|fixed| names.iter().any(|name| name == fixed)) {
             let message = format!(
                 "`{}` has a different {fixed} than `{id}` has in the app, so the next deploy would replace it",

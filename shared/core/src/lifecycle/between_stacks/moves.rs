@@ -66,7 +66,8 @@ impl Engine<'_> {
         &self,
         RecordedResource { address: logical_id, state, .. }: &RecordedResource,
     ) -> Result<()> {
-        let former = if facts(state.type_name()).is_attachment { None } else { state.former_stack() };
+        let former =
+            if facts(state.type_name()).identity.is_attachment { None } else { state.former_stack() };
         let Some(former) = former else { return Ok(()) };
         if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(state)) {
             let message = format!("`{logical_id}` was moved from `{former}`, which may still use it");

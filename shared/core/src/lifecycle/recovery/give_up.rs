@@ -65,7 +65,7 @@ impl GivingUp {
         match intent.operation {
             // Nobody would find what a create has made before it has an identifier.
             Operation::Create if progress.identifier.is_some() => Ending::Cancel,
-            Operation::Update if facts(&intent.type_name).takes_overlapping_updates => Ending::Cancel,
+            Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => Ending::Cancel,
             Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Leave,
             _ => Ending::Await,
         }

@@ -1,4 +1,4 @@
-//! Writes [attachments](crate::resource_types::TypeFacts::is_attachment), for which several resource states of a stack
+//! Writes [attachments](crate::resource_types::IdentityFacts::is_attachment), for which several resource states of a stack
 //! may stand at once.
 //!
 //! AWS has the properties of the resource state that wrote last, as with CloudFormation. That resource state has the
@@ -59,7 +59,7 @@ impl Engine<'_> {
     /// Returns the attachment that a resource stands for, if other resource states share it or this one is
     /// incomplete. Otherwise it is written like any other resource.
     pub(crate) fn shared(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
-        if !facts(target.type_name()).is_attachment {
+        if !facts(target.type_name()).identity.is_attachment {
             return None;
         }
         let own = RecordedResource::live(target.address, state);
@@ -355,7 +355,7 @@ impl Engine<'_> {
         state: &mut ResourceState,
         after: &mut ResourceState,
     ) -> Result<()> {
-        let Some(embedded) = &facts(sent.type_name()).embedded else { return Ok(()) };
+        let Some(embedded) = &facts(sent.type_name()).identity.embedded else { return Ok(()) };
         let own = RecordedResource::live(sent.address, state);
 
         let mut identities = identity::identities(sent.address, state);

@@ -10,7 +10,7 @@ use crate::state::ResourceState;
 impl Engine<'_> {
     /// Whether a resource is a rule that a group which stays has among its own properties too.
     pub(crate) fn is_inline_rule_too(&self, state: &ResourceState) -> bool {
-        let direction = match facts(state.type_name()).grant {
+        let direction = match facts(state.type_name()).plan.grant {
             Some(Grant::Ingress) => "SecurityGroupIngress",
             Some(Grant::Egress) => EGRESS,
             _ => return false,

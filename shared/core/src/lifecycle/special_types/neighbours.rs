@@ -16,7 +16,8 @@ impl Engine<'_> {
         deleted: &ResourceState,
     ) -> Result<()> {
         let type_name = deleted.type_name();
-        let Some((setting, companion)) = facts(type_name).shared_setting.zip(companion(type_name)) else {
+        let Some((setting, companion)) = facts(type_name).delete.shared_setting.zip(companion(type_name))
+        else {
             return Ok(());
         };
         let is_doomed = |address: &ResourceAddress| {
@@ -43,7 +44,7 @@ impl Engine<'_> {
     /// Writes those settings again, after all deletes.
     pub(crate) async fn write_shared_settings(&self) -> Result<End> {
         let has_lost_setting = |state: &ResourceState| {
-            state.changed_by_hand().any(|name| facts(state.type_name()).shared_setting == Some(name))
+            state.changed_by_hand().any(|name| facts(state.type_name()).delete.shared_setting == Some(name))
         };
         let ids: Vec<ResourceAddress> = self
             .record()

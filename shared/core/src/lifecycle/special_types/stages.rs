@@ -26,7 +26,7 @@ const INHERITED: &str = "inherited";
 
 /// Returns the type and the identifier of the stage that the create of a resource takes.
 pub(crate) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
-    let served = facts(state.type_name()).served_stage?;
+    let served = facts(state.type_name()).update.served_stage?;
     Some((served.type_name, (served.identifier)(state.properties())?))
 }
 
@@ -44,7 +44,7 @@ fn declared_deployment<'r>(
     mut states: impl Iterator<Item = &'r ResourceState>,
     deployment: &ResourceState,
 ) -> Option<Value> {
-    let served = facts(deployment.type_name()).served_stage?;
+    let served = facts(deployment.type_name()).update.served_stage?;
     let stage = (served.identifier)(deployment.properties())?;
 
     let is_stage = |state: &&ResourceState| {

@@ -53,7 +53,7 @@ fn add_response(
         let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
 
         // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
-        if facts(state.type_name()).parent_of_credential.is_none() {
+        if facts(state.type_name()).identifier.parent_of_credential.is_none() {
             state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into());
             state.set_response_data(attributes);
         }
@@ -90,7 +90,8 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     let type_name = state.type_name();
 
     // For a few types, what `Ref` returns depends on whether a property is set. Such a value may not identify the resource.
-    let is_reference = !schema::is_custom(type_name) && facts(type_name).reference_without.is_none();
+    let is_reference =
+        !schema::is_custom(type_name) && facts(type_name).attributes.reference_without.is_none();
     if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
         schema::reference(type_name, identifier, &state.model()).into()
     } else {

@@ -55,7 +55,8 @@ pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) 
 
 /// Returns a warning if AWS cannot delete a resource now, and nothing has to be done about it. The resource then counts as deleted.
 pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
-    let kept = facts(&intent.type_name).stays_by_design.filter(|kept| message.contains(kept.refusal))?;
+    let kept =
+        facts(&intent.type_name).delete.stays_by_design.filter(|kept| message.contains(kept.refusal))?;
     Some(Error::new(Code::ProvisioningFailed, (kept.warning)(&intent.address)))
 }
 

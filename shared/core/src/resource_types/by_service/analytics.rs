@@ -4,98 +4,176 @@ use serde_json::Value;
 
 use crate::json::scalar;
 use crate::resource_types::Service;
-use crate::resource_types::{DeleteAction, Naming, ORDINARY, ServiceDelete, ToolId, TypeFacts, echoes};
+use crate::resource_types::{
+    AttributeFacts, CloudFormationFacts, DeleteAction, DeleteFacts, DriftFacts, MigrationFacts, NameFacts,
+    Naming, ORDINARY, RequestFacts, ServiceDelete, ToolId, TypeFacts, echoes,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::DataBrew::Recipe", changes_case_of_names: true, ..ORDINARY },
-    TypeFacts { name: "AWS::DataPipeline::Pipeline", attribute_aliases: &[("Id", "PipelineId")], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::DataBrew::Recipe",
+        drift: DriftFacts { changes_case_of_names: true, ..DriftFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::DataPipeline::Pipeline",
+        attributes: AttributeFacts { attribute_aliases: &[("Id", "PipelineId")], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Elasticsearch::Domain",
-        naming: Naming::LowerCase("DomainName", 28),
-        update_policies: &["EnableVersionUpgrade"],
+        names: NameFacts { naming: Naming::LowerCase("DomainName", 28), ..NameFacts::ORDINARY },
+        cloudformation: CloudFormationFacts {
+            update_policies: &["EnableVersionUpgrade"],
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::EMR::Cluster",
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            service: Service::Emr,
-            action: "TerminateJobFlows",
-            identifier: &["JobFlowIds"],
-            snapshot: None,
-            no_snapshot: None,
-            describe: Some(["DescribeCluster", "ClusterId", "/Cluster/Status/State"]),
-        })),
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                service: Service::Emr,
+                action: "TerminateJobFlows",
+                identifier: &["JobFlowIds"],
+                snapshot: None,
+                no_snapshot: None,
+                describe: Some(["DescribeCluster", "ClusterId", "/Cluster/Status/State"]),
+            })),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EMR::InstanceFleetConfig", reference: Some("InstanceFleetId"), ..ORDINARY },
-    TypeFacts { name: "AWS::EMR::InstanceGroupConfig", reference: Some("InstanceGroupId"), ..ORDINARY },
-    TypeFacts { name: "AWS::Glue::Connection", reference: Some("Name"), ..ORDINARY },
-    TypeFacts { name: "AWS::Glue::Crawler", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EMR::InstanceFleetConfig",
+        attributes: AttributeFacts { reference: Some("InstanceFleetId"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EMR::InstanceGroupConfig",
+        attributes: AttributeFacts { reference: Some("InstanceGroupId"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Glue::Connection",
+        attributes: AttributeFacts { reference: Some("Name"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Glue::Crawler",
+        names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Glue::Database",
-        // The template has the name a second time, in `DatabaseInput` or `TableInput`.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The template has the name a second time, in `DatabaseInput` or `TableInput`.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::Glue::Integration", reference: Some("IntegrationArn"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Glue::Integration",
+        attributes: AttributeFacts { reference: Some("IntegrationArn"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Glue::Job",
-        drop_refused_echoes: Some(echoes::of_job),
-        naming: Naming::AnyCase("Name", 255),
+        names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::of_job), ..RequestFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Glue::Table",
-        // The template has the name a second time, in `DatabaseInput` or `TableInput`.
-        naming: Naming::Never,
-        reference: Some("Name"),
-        tool_id: Some(ToolId::Parts(2, table_identifier)),
+        names: NameFacts {
+            // The template has the name a second time, in `DatabaseInput` or `TableInput`.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
+        attributes: AttributeFacts { reference: Some("Name"), ..AttributeFacts::ORDINARY },
+        migration: MigrationFacts {
+            tool_id: Some(ToolId::Parts(2, table_identifier)),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::Glue::Trigger", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
-    TypeFacts { name: "AWS::Glue::Workflow", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Glue::Trigger",
+        names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Glue::Workflow",
+        names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::KinesisFirehose::DeliveryStream",
-        // It needs a part that only a create may have.
-        not_sent_again: &["IcebergDestinationConfiguration"],
-        filled_by_aws: &["ExtendedS3DestinationConfiguration"],
+        request: RequestFacts {
+            // It needs a part that only a create may have.
+            not_sent_again: &["IcebergDestinationConfiguration"],
+            ..RequestFacts::ORDINARY
+        },
+        drift: DriftFacts { filled_by_aws: &["ExtendedS3DestinationConfiguration"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::OpenSearchService::Domain",
-        drop_refused_echoes: Some(echoes::of_domain),
-        naming: Naming::LowerCase("DomainName", 28),
-        update_policies: &["EnableVersionUpgrade"],
+        names: NameFacts { naming: Naming::LowerCase("DomainName", 28), ..NameFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::of_domain), ..RequestFacts::ORDINARY },
+        cloudformation: CloudFormationFacts {
+            update_policies: &["EnableVersionUpgrade"],
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Redshift::Cluster",
-        naming: Naming::LowerCase("ClusterIdentifier", 63),
-        attribute_aliases: &[("Id", "ClusterIdentifier")],
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            service: Service::Redshift,
-            action: "DeleteCluster",
-            identifier: &["ClusterIdentifier"],
-            snapshot: Some("FinalClusterSnapshotIdentifier"),
-            no_snapshot: None,
-            describe: Some(["DescribeClusters", "ClusterIdentifier", "/Clusters/Cluster/ClusterStatus"]),
-        })),
+        names: NameFacts { naming: Naming::LowerCase("ClusterIdentifier", 63), ..NameFacts::ORDINARY },
+        attributes: AttributeFacts {
+            attribute_aliases: &[("Id", "ClusterIdentifier")],
+            ..AttributeFacts::ORDINARY
+        },
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                service: Service::Redshift,
+                action: "DeleteCluster",
+                identifier: &["ClusterIdentifier"],
+                snapshot: Some("FinalClusterSnapshotIdentifier"),
+                no_snapshot: None,
+                describe: Some(["DescribeClusters", "ClusterIdentifier", "/Clusters/Cluster/ClusterStatus"]),
+            })),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Redshift::ClusterParameterGroup",
-        naming: Naming::LowerCase("ParameterGroupName", 255),
+        names: NameFacts { naming: Naming::LowerCase("ParameterGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::SageMaker::Endpoint", naming: Naming::AnyCase("EndpointName", 63), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SageMaker::Endpoint",
+        names: NameFacts { naming: Naming::AnyCase("EndpointName", 63), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SageMaker::EndpointConfig",
-        naming: Naming::AnyCase("EndpointConfigName", 63),
+        names: NameFacts { naming: Naming::AnyCase("EndpointConfigName", 63), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::SageMaker::Model", naming: Naming::AnyCase("ModelName", 63), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SageMaker::Model",
+        names: NameFacts { naming: Naming::AnyCase("ModelName", 63), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     // Source: Amazon SageMaker API Reference, `CreateModelPackage`; aws-cdk issue 33699.
-    TypeFacts { name: "AWS::SageMaker::ModelPackage", no_tags_with: &["ModelPackageGroupName"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SageMaker::ModelPackage",
+        request: RequestFacts { no_tags_with: &["ModelPackageGroupName"], ..RequestFacts::ORDINARY },
+        ..ORDINARY
+    },
 ];
 
 fn table_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {

@@ -1,45 +1,68 @@
 //! What is special about the types of AppSync.
 
-use crate::resource_types::{ORDINARY, ServiceDelete, ToolId, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, DeleteFacts, IdentifierFacts, MigrationFacts, ORDINARY, ServiceDelete, ToolId, TypeFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::AppSync::ApiKey",
-        reference: Some("Arn"),
-        missing_identifier_part: Some(|reference, _| Some(("ApiKeyId", reference.rsplit_once('/')?.1))),
-        // The id of a key is the key itself.
-        minted_secrets: &["ApiKey", "ApiKeyId", "Arn"],
-        parent_of_credential: Some("ApiId"),
-        physical_id_is_identifier: true,
-        // An import would need the key in plain text.
-        is_created_once: true,
+        identifier: IdentifierFacts {
+            missing_identifier_part: Some(|reference, _| Some(("ApiKeyId", reference.rsplit_once('/')?.1))),
+            parent_of_credential: Some("ApiId"),
+            ..IdentifierFacts::ORDINARY
+        },
+        attributes: AttributeFacts {
+            reference: Some("Arn"),
+            // The id of a key is the key itself.
+            minted_secrets: &["ApiKey", "ApiKeyId", "Arn"],
+            ..AttributeFacts::ORDINARY
+        },
+        migration: MigrationFacts {
+            physical_id_is_identifier: true,
+            // An import would need the key in plain text.
+            is_created_once: true,
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AppSync::DataSource",
-        // The command line tool has identifiers of parents.
-        tool_id: Some(ToolId::Unrelated),
-        unrecorded_arn: Some(data_source_arn),
+        migration: MigrationFacts {
+            // The command line tool has identifiers of parents.
+            tool_id: Some(ToolId::Unrelated),
+            unrecorded_arn: Some(data_source_arn),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AppSync::GraphQLApi",
-        unrecorded_arn: Some(api_arn),
-        // CloudFormation cannot import an API, although it can read one.
-        is_created_once: true,
+        migration: MigrationFacts {
+            unrecorded_arn: Some(api_arn),
+            // CloudFormation cannot import an API, although it can read one.
+            is_created_once: true,
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AppSync::GraphQLSchema",
-        // A schema belongs to its API.
-        service_delete: Some(ServiceDelete::Nothing),
+        delete: DeleteFacts {
+            // A schema belongs to its API.
+            service_delete: Some(ServiceDelete::Nothing),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AppSync::Resolver",
-        // The command line tool has identifiers of parents.
-        tool_id: Some(ToolId::Unrelated),
-        unrecorded_arn: Some(resolver_arn),
+        migration: MigrationFacts {
+            // The command line tool has identifiers of parents.
+            tool_id: Some(ToolId::Unrelated),
+            unrecorded_arn: Some(resolver_arn),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

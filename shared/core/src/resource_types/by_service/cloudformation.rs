@@ -1,41 +1,86 @@
 //! What is special about the types of CloudFormation, of its macros and of CDK.
 
-use crate::resource_types::{ORDINARY, ServiceDelete, TypeFacts};
+use crate::resource_types::{
+    CloudFormationFacts, DeleteFacts, MigrationFacts, ORDINARY, PlanFacts, RequestFacts, ServiceDelete,
+    TypeFacts, UpdateFacts,
+};
 
 /// The custom resource of CDK's `CfnJson`. Its attribute `Value` is the parsed property, an object that no probe could tell.
 pub(crate) const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::CDK::Metadata", is_passed_over: Some(|_| true), ..ORDINARY },
-    TypeFacts { name: "AWS::CloudFormation::ResourceVersion", changes_registry: true, ..ORDINARY },
-    TypeFacts { name: "AWS::CloudFormation::Stack", gets_only_texts: true, ..ORDINARY },
-    TypeFacts { name: "AWS::CloudFormation::TypeActivation", changes_registry: true, ..ORDINARY },
-    TypeFacts { name: WAIT_CONDITION, may_wait_for_signals: true, ..ORDINARY },
     TypeFacts {
-        name: "AWS::CloudFormation::WaitConditionHandle",
-        // A handle is a URL.
-        service_delete: Some(ServiceDelete::Nothing),
+        name: "AWS::CDK::Metadata",
+        plan: PlanFacts { is_passed_over: Some(|_| true), ..PlanFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: APPLICATION, needed_macro: Some(("Location", "AWS::Serverless-")), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::CloudFormation::ResourceVersion",
+        plan: PlanFacts { changes_registry: true, ..PlanFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::CloudFormation::Stack",
+        request: RequestFacts { gets_only_texts: true, ..RequestFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::CloudFormation::TypeActivation",
+        plan: PlanFacts { changes_registry: true, ..PlanFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: WAIT_CONDITION,
+        cloudformation: CloudFormationFacts { may_wait_for_signals: true, ..CloudFormationFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::CloudFormation::WaitConditionHandle",
+        delete: DeleteFacts {
+            // A handle is a URL.
+            service_delete: Some(ServiceDelete::Nothing),
+            ..DeleteFacts::ORDINARY
+        },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: APPLICATION,
+        cloudformation: CloudFormationFacts {
+            needed_macro: Some(("Location", "AWS::Serverless-")),
+            ..CloudFormationFacts::ORDINARY
+        },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "Custom::AWSCDKOpenIdConnectProvider",
-        // The handler of CDK refuses to create a provider of identities that exists, and makes a new one for another URL.
-        is_created_once: true,
-        replaced_because: Some(|before, desired| (before["Url"] != desired["Url"]).then_some("Url")),
+        update: UpdateFacts {
+            replaced_because: Some(|before, desired| (before["Url"] != desired["Url"]).then_some("Url")),
+            ..UpdateFacts::ORDINARY
+        },
+        migration: MigrationFacts {
+            // The handler of CDK refuses to create a provider of identities that exists, and makes a new one for another URL.
+            is_created_once: true,
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "Custom::CrossRegionExportWriter",
-        // The handler of CDK refuses to create parameters in other regions that exist.
-        is_created_once: true,
-        // Earlier handlers refuse another value, and later ones ignore it (aws-cdk issue 30771).
-        regional_exports: Some("/WriterProps/exports"),
+        update: UpdateFacts {
+            // Earlier handlers refuse another value, and later ones ignore it (aws-cdk issue 30771).
+            regional_exports: Some("/WriterProps/exports"),
+            ..UpdateFacts::ORDINARY
+        },
+        migration: MigrationFacts {
+            // The handler of CDK refuses to create parameters in other regions that exist.
+            is_created_once: true,
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "Custom::S3BucketNotifications",
-        shared_setting: Some("NotificationConfiguration"),
+        delete: DeleteFacts { shared_setting: Some("NotificationConfiguration"), ..DeleteFacts::ORDINARY },
         ..ORDINARY
     },
 ];

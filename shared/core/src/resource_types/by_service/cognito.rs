@@ -1,19 +1,30 @@
 //! What is special about the types of Cognito.
 
-use crate::resource_types::{Naming, ORDINARY, TypeFacts};
+use crate::resource_types::{AttributeFacts, DriftFacts, NameFacts, Naming, ORDINARY, TypeFacts};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::Cognito::UserPool", filled_by_aws: &["Schema"], ..ORDINARY },
-    TypeFacts { name: "AWS::Cognito::UserPoolClient", minted_secrets: &["ClientSecret"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Cognito::UserPool",
+        drift: DriftFacts { filled_by_aws: &["Schema"], ..DriftFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Cognito::UserPoolClient",
+        attributes: AttributeFacts { minted_secrets: &["ClientSecret"], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Cognito::UserPoolIdentityProvider",
-        filled_by_aws: &["ProviderDetails"],
+        drift: DriftFacts { filled_by_aws: &["ProviderDetails"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Cognito::UserPoolUser",
-        // The name is that of a person.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The name is that of a person.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

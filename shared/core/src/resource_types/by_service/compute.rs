@@ -1,77 +1,114 @@
 //! What is special about the types of the services that run and scale instances and jobs.
 
-use crate::resource_types::{Naming, ORDINARY, ToolId, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, CloudFormationFacts, DriftFacts, IdentifierFacts, MigrationFacts, NameFacts, Naming,
+    ORDINARY, TimingFacts, ToolId, TypeFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ApplicationAutoScaling::ScalableTarget",
-        changed_by_aws: &["SuspendedState"],
+        drift: DriftFacts { changed_by_aws: &["SuspendedState"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ApplicationAutoScaling::ScalingPolicy",
-        reference: Some("Arn"),
-        // The id of a target is `service/cluster/name|ecs:service:DesiredCount|ecs`.
-        missing_identifier_part: Some(|_, model| {
-            Some(("ScalableDimension", model.get("ScalingTargetId")?.as_str()?.split('|').nth(1)?))
-        }),
+        identifier: IdentifierFacts {
+            // The id of a target is `service/cluster/name|ecs:service:DesiredCount|ecs`.
+            missing_identifier_part: Some(|_, model| {
+                Some(("ScalableDimension", model.get("ScalingTargetId")?.as_str()?.split('|').nth(1)?))
+            }),
+            ..IdentifierFacts::ORDINARY
+        },
+        attributes: AttributeFacts { reference: Some("Arn"), ..AttributeFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AppStream::Fleet",
-        // Both policies of a fleet start or stop it.
-        acts_on_any_policy: true,
+        cloudformation: CloudFormationFacts {
+            // Both policies of a fleet start or stop it.
+            acts_on_any_policy: true,
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AutoScaling::AutoScalingGroup",
-        starts_instances: true,
-        naming: Naming::AnyCase("AutoScalingGroupName", 255),
-        changed_by_aws: &["DesiredCapacity"],
-        update_policies: &["AutoScalingReplacingUpdate", "AutoScalingRollingUpdate"],
-        may_wait_for_signals: true,
+        names: NameFacts { naming: Naming::AnyCase("AutoScalingGroupName", 255), ..NameFacts::ORDINARY },
+        timing: TimingFacts { starts_instances: true, ..TimingFacts::ORDINARY },
+        drift: DriftFacts { changed_by_aws: &["DesiredCapacity"], ..DriftFacts::ORDINARY },
+        cloudformation: CloudFormationFacts {
+            update_policies: &["AutoScalingReplacingUpdate", "AutoScalingRollingUpdate"],
+            may_wait_for_signals: true,
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::AutoScaling::LaunchConfiguration",
-        naming: Naming::AnyCase("LaunchConfigurationName", 255),
-        has_user_data_of_group: true,
+        names: NameFacts { naming: Naming::AnyCase("LaunchConfigurationName", 255), ..NameFacts::ORDINARY },
+        cloudformation: CloudFormationFacts { has_user_data_of_group: true, ..CloudFormationFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::AutoScaling::LifecycleHook", reference: Some("LifecycleHookName"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::AutoScaling::LifecycleHook",
+        attributes: AttributeFacts { reference: Some("LifecycleHookName"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::AutoScaling::ScheduledAction",
-        reference: Some("ScheduledActionName"),
+        attributes: AttributeFacts { reference: Some("ScheduledActionName"), ..AttributeFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Batch::ComputeEnvironment",
-        naming: Naming::AnyCase("ComputeEnvironmentName", 128),
+        names: NameFacts { naming: Naming::AnyCase("ComputeEnvironmentName", 128), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Batch::JobDefinition",
-        naming: Naming::AnyCase("JobDefinitionName", 128),
-        missing_identifier_part: Some(|reference, _| {
-            Some(("JobDefinitionName", reference.rsplit_once('/')?.1.split(':').next()?))
-        }),
-        versions: &["JobDefinitionArn", "Ref"],
-        // The command line tool has identifiers of parents.
-        tool_id: Some(ToolId::Unrelated),
+        names: NameFacts { naming: Naming::AnyCase("JobDefinitionName", 128), ..NameFacts::ORDINARY },
+        identifier: IdentifierFacts {
+            missing_identifier_part: Some(|reference, _| {
+                Some(("JobDefinitionName", reference.rsplit_once('/')?.1.split(':').next()?))
+            }),
+            ..IdentifierFacts::ORDINARY
+        },
+        attributes: AttributeFacts { versions: &["JobDefinitionArn", "Ref"], ..AttributeFacts::ORDINARY },
+        migration: MigrationFacts {
+            // The command line tool has identifiers of parents.
+            tool_id: Some(ToolId::Unrelated),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::Batch::JobQueue", naming: Naming::AnyCase("JobQueueName", 128), ..ORDINARY },
-    TypeFacts { name: "AWS::Batch::SchedulingPolicy", naming: Naming::AnyCase("Name", 128), ..ORDINARY },
-    TypeFacts { name: "AWS::ElasticBeanstalk::ApplicationVersion", reference: Some("Id"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Batch::JobQueue",
+        names: NameFacts { naming: Naming::AnyCase("JobQueueName", 128), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Batch::SchedulingPolicy",
+        names: NameFacts { naming: Naming::AnyCase("Name", 128), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::ElasticBeanstalk::ApplicationVersion",
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::ElasticBeanstalk::ConfigurationTemplate",
-        reference: Some("TemplateName"),
-        filled_by_aws: &["OptionSettings"],
+        attributes: AttributeFacts { reference: Some("TemplateName"), ..AttributeFacts::ORDINARY },
+        drift: DriftFacts { filled_by_aws: &["OptionSettings"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::OpsWorks::Instance",
-        conditional_attributes: &[("PublicDnsName", None), ("PublicIp", None)],
+        attributes: AttributeFacts {
+            conditional_attributes: &[("PublicDnsName", None), ("PublicIp", None)],
+            ..AttributeFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

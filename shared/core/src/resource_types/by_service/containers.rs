@@ -3,7 +3,10 @@
 use serde_json::json;
 
 use crate::resource_types::Service;
-use crate::resource_types::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
+use crate::resource_types::{
+    DeleteAction, DeleteFacts, DriftFacts, NameFacts, Naming, ORDINARY, RequestFacts, ServiceDelete,
+    TimingFacts, TypeFacts, UpdateFacts, echoes,
+};
 
 pub(crate) const ECS_SERVICE: &str = "AWS::ECS::Service";
 pub(crate) const TASK_DEFINITION: &str = "AWS::ECS::TaskDefinition";
@@ -11,44 +14,65 @@ pub(crate) const TASK_DEFINITION: &str = "AWS::ECS::TaskDefinition";
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ECR::Repository",
-        naming: Naming::LowerCase("RepositoryName", 256),
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            service: Service::Ecr,
-            action: "DeleteRepository",
-            identifier: &["repositoryName"],
-            snapshot: None,
-            no_snapshot: None,
-            describe: None,
-        })),
-        // Cloud Control could not delete a repository with images (cloudformation-coverage-roadmap issue
-        // 2046).
-        delete_options: Some(|properties, _| {
-            (properties["EmptyOnDelete"] == true).then(|| json!({ "force": true }))
-        }),
+        names: NameFacts { naming: Naming::LowerCase("RepositoryName", 256), ..NameFacts::ORDINARY },
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                service: Service::Ecr,
+                action: "DeleteRepository",
+                identifier: &["repositoryName"],
+                snapshot: None,
+                no_snapshot: None,
+                describe: None,
+            })),
+            // Cloud Control could not delete a repository with images (cloudformation-coverage-roadmap issue
+            // 2046).
+            delete_options: Some(|properties, _| {
+                (properties["EmptyOnDelete"] == true).then(|| json!({ "force": true }))
+            }),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ECS::CapacityProvider",
-        naming: Naming::AnyCase("Name", 255),
-        reserved_prefixes: &["aws", "ecs", "fargate"],
+        names: NameFacts {
+            naming: Naming::AnyCase("Name", 255),
+            reserved_prefixes: &["aws", "ecs", "fargate"],
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::ECS::Cluster", naming: Naming::AnyCase("ClusterName", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::ECS::Cluster",
+        names: NameFacts { naming: Naming::AnyCase("ClusterName", 255), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: ECS_SERVICE,
-        drop_refused_echoes: Some(echoes::of_service),
-        naming: Naming::AnyCase("ServiceName", 255),
-        typical_seconds: 62,
-        // Each update starts a new deployment, and one whose tasks keep failing does not end by itself.
-        takes_overlapping_updates: true,
-        changed_by_aws: &["DesiredCount", "TaskDefinition"],
+        names: NameFacts { naming: Naming::AnyCase("ServiceName", 255), ..NameFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::of_service), ..RequestFacts::ORDINARY },
+        timing: TimingFacts { typical_seconds: 62, ..TimingFacts::ORDINARY },
+        update: UpdateFacts {
+            // Each update starts a new deployment, and one whose tasks keep failing does not end by itself.
+            takes_overlapping_updates: true,
+            ..UpdateFacts::ORDINARY
+        },
+        drift: DriftFacts { changed_by_aws: &["DesiredCount", "TaskDefinition"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: TASK_DEFINITION, is_replaced_for_secrets: true, ..ORDINARY },
+    TypeFacts {
+        name: TASK_DEFINITION,
+        drift: DriftFacts { is_replaced_for_secrets: true, ..DriftFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EKS::FargateProfile",
-        naming: Naming::AnyCase("FargateProfileName", 63),
+        names: NameFacts { naming: Naming::AnyCase("FargateProfileName", 63), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EKS::Nodegroup", naming: Naming::AnyCase("NodegroupName", 63), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EKS::Nodegroup",
+        names: NameFacts { naming: Naming::AnyCase("NodegroupName", 63), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
 ];

@@ -4,59 +4,81 @@ use serde_json::Value;
 
 use crate::resource_types::Service;
 use crate::resource_types::indexes::ONE_INDEX_AT_A_TIME;
-use crate::resource_types::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, CloudFormationFacts, DeleteAction, DeleteFacts, DriftFacts, IdentityFacts, NameFacts,
+    Naming, ORDINARY, ServiceDelete, TimingFacts, TypeFacts, UpdateFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::DynamoDB::GlobalTable",
-        same_as: Some("AWS::DynamoDB::Table"),
-        naming: Naming::AnyCase("TableName", 255),
-        replaced_because: Some(changed_key),
-        intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+        identity: IdentityFacts { same_as: Some("AWS::DynamoDB::Table"), ..IdentityFacts::ORDINARY },
+        names: NameFacts { naming: Naming::AnyCase("TableName", 255), ..NameFacts::ORDINARY },
+        update: UpdateFacts {
+            replaced_because: Some(changed_key),
+            intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+            ..UpdateFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::DynamoDB::Table",
-        naming: Naming::AnyCase("TableName", 255),
-        typical_seconds: 14,
-        // A function gets the name of the table in its environment. A stream or auto scaling needs the table
-        // itself.
-        usable_early_by: Some(&["AWS::Lambda::Function"]),
-        changed_by_aws: &["ProvisionedThroughput"],
-        replaced_because: Some(changed_key),
-        intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+        names: NameFacts { naming: Naming::AnyCase("TableName", 255), ..NameFacts::ORDINARY },
+        timing: TimingFacts {
+            typical_seconds: 14,
+            // A function gets the name of the table in its environment. A stream or auto scaling needs the table
+            // itself.
+            usable_early_by: Some(&["AWS::Lambda::Function"]),
+            ..TimingFacts::ORDINARY
+        },
+        update: UpdateFacts {
+            replaced_because: Some(changed_key),
+            intermediate_state: Some(ONE_INDEX_AT_A_TIME),
+            ..UpdateFacts::ORDINARY
+        },
+        drift: DriftFacts { changed_by_aws: &["ProvisionedThroughput"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElastiCache::CacheCluster",
-        naming: Naming::LowerCase("ClusterName", 50),
-        service_delete: Some(ServiceDelete::Action(&CACHE)),
-        changed_by_aws: &["EngineVersion"],
+        names: NameFacts { naming: Naming::LowerCase("ClusterName", 50), ..NameFacts::ORDINARY },
+        delete: DeleteFacts { service_delete: Some(ServiceDelete::Action(&CACHE)), ..DeleteFacts::ORDINARY },
+        drift: DriftFacts { changed_by_aws: &["EngineVersion"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElastiCache::ReplicationGroup",
-        naming: Naming::LowerCase("ReplicationGroupId", 40),
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            action: "DeleteReplicationGroup",
-            identifier: &["ReplicationGroupId"],
-            describe: Some([
-                "DescribeReplicationGroups",
-                "ReplicationGroupId",
-                "/ReplicationGroups/ReplicationGroup/Status",
-            ]),
-            ..CACHE
-        })),
-        changed_by_aws: &["EngineVersion"],
-        update_policies: &["UseOnlineResharding"],
+        names: NameFacts { naming: Naming::LowerCase("ReplicationGroupId", 40), ..NameFacts::ORDINARY },
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                action: "DeleteReplicationGroup",
+                identifier: &["ReplicationGroupId"],
+                describe: Some([
+                    "DescribeReplicationGroups",
+                    "ReplicationGroupId",
+                    "/ReplicationGroups/ReplicationGroup/Status",
+                ]),
+                ..CACHE
+            })),
+            ..DeleteFacts::ORDINARY
+        },
+        drift: DriftFacts { changed_by_aws: &["EngineVersion"], ..DriftFacts::ORDINARY },
+        cloudformation: CloudFormationFacts {
+            update_policies: &["UseOnlineResharding"],
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElastiCache::SubnetGroup",
-        naming: Naming::LowerCase("CacheSubnetGroupName", 255),
+        names: NameFacts { naming: Naming::LowerCase("CacheSubnetGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::ManagedBlockchain::Accessor", minted_secrets: &["BillingToken"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::ManagedBlockchain::Accessor",
+        attributes: AttributeFacts { minted_secrets: &["BillingToken"], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
 ];
 
 /// Whether an attribute is the stream of a table. A table whose stream has another view type has another stream.

@@ -2,25 +2,28 @@
 
 use serde_json::Value;
 
-use crate::resource_types::{Naming, ORDINARY, ToolId, TypeFacts};
+use crate::resource_types::{MigrationFacts, NameFacts, Naming, ORDINARY, PlanFacts, ToolId, TypeFacts};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CodeBuild::Project",
-        naming: Naming::AnyCase("Name", 150),
-        coexists_without: Some("Name"),
+        names: NameFacts { naming: Naming::AnyCase("Name", 150), ..NameFacts::ORDINARY },
+        migration: MigrationFacts { coexists_without: Some("Name"), ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::CodeCommit::Repository",
-        // The command line tool has the name of a repository.
-        tool_id: Some(ToolId::Unrelated),
+        migration: MigrationFacts {
+            // The command line tool has the name of a repository.
+            tool_id: Some(ToolId::Unrelated),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::CodePipeline::Pipeline",
-        naming: Naming::AnyCase("Name", 100),
-        warning: Some(warning_about_pipeline),
+        names: NameFacts { naming: Naming::AnyCase("Name", 100), ..NameFacts::ORDINARY },
+        plan: PlanFacts { warning: Some(warning_about_pipeline), ..PlanFacts::ORDINARY },
         ..ORDINARY
     },
 ];

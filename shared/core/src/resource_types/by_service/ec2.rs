@@ -3,8 +3,9 @@
 use serde_json::Value;
 
 use crate::resource_types::{
-    Grant, ListedItem, ListedResources, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts,
-    echoes,
+    AttributeFacts, CloudFormationFacts, DeleteFacts, DriftFacts, Grant, IdentifierFacts, IdentityFacts,
+    ListedItem, ListedResources, MigrationFacts, NameFacts, Naming, ORDINARY, PlanFacts, Properties,
+    RequestFacts, ServiceDelete, TimingFacts, ToolId, TypeFacts, UpdateFacts, echoes,
 };
 
 fn route_identifier(route: &Value) -> Option<String> {
@@ -16,104 +17,173 @@ fn route_identifier(route: &Value) -> Option<String> {
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::EC2::ClientVpnTargetNetworkAssociation",
-        more_attributes: &["AssociationId"],
+        attributes: AttributeFacts { more_attributes: &["AssociationId"], ..AttributeFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::EC2Fleet", starts_instances: true, ..ORDINARY },
-    TypeFacts { name: "AWS::EC2::EIP", needs_lookup: Some(|id| !id.contains('|')), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::EC2Fleet",
+        timing: TimingFacts { starts_instances: true, ..TimingFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EC2::EIP",
+        migration: MigrationFacts { needs_lookup: Some(|id| !id.contains('|')), ..MigrationFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EC2::Instance",
-        starts_instances: true,
-        typical_seconds: 15,
-        extended_by_aws: &["BlockDeviceMappings", "Volumes"],
-        may_wait_for_signals: true,
-        is_made_again_with_new_id: true,
+        timing: TimingFacts { starts_instances: true, typical_seconds: 15, ..TimingFacts::ORDINARY },
+        drift: DriftFacts { extended_by_aws: &["BlockDeviceMappings", "Volumes"], ..DriftFacts::ORDINARY },
+        cloudformation: CloudFormationFacts {
+            may_wait_for_signals: true,
+            is_made_again_with_new_id: true,
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::InternetGateway", is_freed_late: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::InternetGateway",
+        timing: TimingFacts { is_freed_late: true, ..TimingFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EC2::LaunchTemplate",
-        naming: Naming::AnyCase("LaunchTemplateName", 128),
-        versions: &["DefaultVersionNumber", "LatestVersionNumber"],
-        has_user_data_of_group: true,
+        names: NameFacts { naming: Naming::AnyCase("LaunchTemplateName", 128), ..NameFacts::ORDINARY },
+        attributes: AttributeFacts {
+            versions: &["DefaultVersionNumber", "LatestVersionNumber"],
+            ..AttributeFacts::ORDINARY
+        },
+        cloudformation: CloudFormationFacts { has_user_data_of_group: true, ..CloudFormationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::EC2::NatGateway",
-        typical_seconds: 96,
-        // Routes can lead to a gateway that is still pending. Only traffic has to wait.
-        usable_early_by: Some(&["AWS::EC2::Route"]),
+        timing: TimingFacts {
+            typical_seconds: 96,
+            // Routes can lead to a gateway that is still pending. Only traffic has to wait.
+            usable_early_by: Some(&["AWS::EC2::Route"]),
+            ..TimingFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::Route", identifier_of_properties: Some(route_identifier), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::Route",
+        identifier: IdentifierFacts {
+            identifier_of_properties: Some(route_identifier),
+            ..IdentifierFacts::ORDINARY
+        },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EC2::SecurityGroup",
-        has_unreadable_id: true,
-        reference_without: Some(("VpcId", "GroupName")),
-        needs_lookup: Some(|id| !id.starts_with("sg-")),
-        tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),
-        always_returned: Properties::Only(&["SecurityGroupEgress", "SecurityGroupIngress"]),
-        is_freed_late: true,
-        name_scope: &["VpcId"],
-        naming: Naming::AnyCase("GroupName", 255),
-        reserved_prefixes: &["sg-"],
-        grant: Some(Grant::Rules),
-        shared_lists: &["SecurityGroupEgress", "SecurityGroupIngress"],
-        // Without traffic rules of its own, a group lets everything out, but nothing in.
-        empty_by_default: &["SecurityGroupIngress"],
-        listed_resources: &[
-            ListedResources {
-                list: "SecurityGroupEgress",
-                item_type: "AWS::EC2::SecurityGroupEgress",
-                owner: "GroupId",
-                item: ListedItem::Rule,
-            },
-            ListedResources {
-                list: "SecurityGroupIngress",
-                item_type: "AWS::EC2::SecurityGroupIngress",
-                owner: "GroupId",
-                item: ListedItem::Rule,
-            },
-        ],
+        identity: IdentityFacts { name_scope: &["VpcId"], ..IdentityFacts::ORDINARY },
+        names: NameFacts {
+            naming: Naming::AnyCase("GroupName", 255),
+            reserved_prefixes: &["sg-"],
+            ..NameFacts::ORDINARY
+        },
+        attributes: AttributeFacts {
+            reference_without: Some(("VpcId", "GroupName")),
+            ..AttributeFacts::ORDINARY
+        },
+        plan: PlanFacts { has_unreadable_id: true, grant: Some(Grant::Rules), ..PlanFacts::ORDINARY },
+        timing: TimingFacts { is_freed_late: true, ..TimingFacts::ORDINARY },
+        update: UpdateFacts {
+            shared_lists: &["SecurityGroupEgress", "SecurityGroupIngress"],
+            ..UpdateFacts::ORDINARY
+        },
+        drift: DriftFacts {
+            always_returned: Properties::Only(&["SecurityGroupEgress", "SecurityGroupIngress"]),
+            // Without traffic rules of its own, a group lets everything out, but nothing in.
+            empty_by_default: &["SecurityGroupIngress"],
+            listed_resources: &[
+                ListedResources {
+                    list: "SecurityGroupEgress",
+                    item_type: "AWS::EC2::SecurityGroupEgress",
+                    owner: "GroupId",
+                    item: ListedItem::Rule,
+                },
+                ListedResources {
+                    list: "SecurityGroupIngress",
+                    item_type: "AWS::EC2::SecurityGroupIngress",
+                    owner: "GroupId",
+                    item: ListedItem::Rule,
+                },
+            ],
+            ..DriftFacts::ORDINARY
+        },
+        migration: MigrationFacts {
+            needs_lookup: Some(|id| !id.starts_with("sg-")),
+            tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::SecurityGroupEgress", grant: Some(Grant::Egress), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::SecurityGroupEgress",
+        plan: PlanFacts { grant: Some(Grant::Egress), ..PlanFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EC2::SecurityGroupIngress",
-        grant: Some(Grant::Ingress),
-        // Early versions of the command line tool have not recorded the id of a security group rule.
-        service_delete: Some(ServiceDelete::Rule),
+        plan: PlanFacts { grant: Some(Grant::Ingress), ..PlanFacts::ORDINARY },
+        delete: DeleteFacts {
+            // Early versions of the command line tool have not recorded the id of a security group rule.
+            service_delete: Some(ServiceDelete::Rule),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::SpotFleet", starts_instances: true, ..ORDINARY },
-    TypeFacts { name: "AWS::EC2::Subnet", is_freed_late: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::SpotFleet",
+        timing: TimingFacts { starts_instances: true, ..TimingFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::EC2::Subnet",
+        timing: TimingFacts { is_freed_late: true, ..TimingFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EC2::TransitGatewayRouteTablePropagation",
-        reference_of_identifier: Some(|id| {
-            id.split_once('|').map(|(table, attachment)| format!("{attachment}_{table}"))
-        }),
+        attributes: AttributeFacts {
+            reference_of_identifier: Some(|id| {
+                id.split_once('|').map(|(table, attachment)| format!("{attachment}_{table}"))
+            }),
+            ..AttributeFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::EC2::Volume",
-        drop_refused_echoes: Some(echoes::of_volume),
-        service_delete: Some(ServiceDelete::Volume),
+        request: RequestFacts { drop_refused_echoes: Some(echoes::of_volume), ..RequestFacts::ORDINARY },
+        delete: DeleteFacts { service_delete: Some(ServiceDelete::Volume), ..DeleteFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::VPCCidrBlock", reference: Some("Id"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::EC2::VPCCidrBlock",
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::EC2::VPCGatewayAttachment",
-        is_freed_late: true,
-        tool_id: Some(ToolId::Parts(2, attachment_identifier)),
-        identifier_of_properties: Some(|attachment| {
-            let kind = if attachment["VpnGatewayId"].is_null() { "IGW" } else { "VGW" };
-            Some(format!("{kind}|{}", attachment["VpcId"].as_str()?))
-        }),
+        identifier: IdentifierFacts {
+            identifier_of_properties: Some(|attachment| {
+                let kind = if attachment["VpnGatewayId"].is_null() { "IGW" } else { "VGW" };
+                Some(format!("{kind}|{}", attachment["VpcId"].as_str()?))
+            }),
+            ..IdentifierFacts::ORDINARY
+        },
+        timing: TimingFacts { is_freed_late: true, ..TimingFacts::ORDINARY },
+        migration: MigrationFacts {
+            tool_id: Some(ToolId::Parts(2, attachment_identifier)),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::EC2::VPNConnection",
-        filled_by_aws: &["VpnTunnelOptionsSpecifications"],
+        drift: DriftFacts { filled_by_aws: &["VpnTunnelOptionsSpecifications"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
 ];

@@ -4,147 +4,184 @@ use serde_json::Value;
 
 use crate::resource_types::Service;
 use crate::resource_types::{
-    DeleteAction, Embedded, Expansion, ListedItem, ListedResources, Naming, ORDINARY, Properties,
-    ServiceDelete, TypeFacts,
+    AttributeFacts, DeleteAction, DeleteFacts, DriftFacts, Embedded, Expansion, IdentityFacts, ListedItem,
+    ListedResources, MigrationFacts, NameFacts, Naming, ORDINARY, Properties, ServiceDelete, TimingFacts,
+    TypeFacts, UpdateFacts,
 };
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::IAM::AccessKey",
-        minted_secrets: &["SecretAccessKey"],
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            service: Service::Iam,
-            action: "DeleteAccessKey",
-            identifier: &["UserName", "AccessKeyId"],
-            snapshot: None,
-            no_snapshot: None,
-            describe: None,
-        })),
-        deleted_identifiers: Some(|id, properties| {
-            Some(vec![format!("{}|{id}", properties["UserName"].as_str()?)])
-        }),
+        attributes: AttributeFacts { minted_secrets: &["SecretAccessKey"], ..AttributeFacts::ORDINARY },
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                service: Service::Iam,
+                action: "DeleteAccessKey",
+                identifier: &["UserName", "AccessKeyId"],
+                snapshot: None,
+                no_snapshot: None,
+                describe: None,
+            })),
+            deleted_identifiers: Some(|id, properties| {
+                Some(vec![format!("{}|{id}", properties["UserName"].as_str()?)])
+            }),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::Group",
-        embedded: Some(Embedded {
-            list: "Policies",
-            type_name: "AWS::IAM::GroupPolicy",
-            parent: "GroupName",
-            fields: &["PolicyDocument", "PolicyName"],
-        }),
-        naming: Naming::AnyCase("GroupName", 128),
-        shared_lists: &["ManagedPolicyArns", "Policies"],
-        empty_by_default: &["ManagedPolicyArns", "Policies"],
-        listed_resources: &[
-            managed_policies("Groups"),
-            inline_policies("AWS::IAM::GroupPolicy", "GroupName"),
-        ],
-        physical_id_is_identifier: true,
+        identity: IdentityFacts {
+            embedded: Some(Embedded {
+                list: "Policies",
+                type_name: "AWS::IAM::GroupPolicy",
+                parent: "GroupName",
+                fields: &["PolicyDocument", "PolicyName"],
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        names: NameFacts { naming: Naming::AnyCase("GroupName", 128), ..NameFacts::ORDINARY },
+        update: UpdateFacts { shared_lists: &["ManagedPolicyArns", "Policies"], ..UpdateFacts::ORDINARY },
+        drift: DriftFacts {
+            empty_by_default: &["ManagedPolicyArns", "Policies"],
+            listed_resources: &[
+                managed_policies("Groups"),
+                inline_policies("AWS::IAM::GroupPolicy", "GroupName"),
+            ],
+            ..DriftFacts::ORDINARY
+        },
+        migration: MigrationFacts { physical_id_is_identifier: true, ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::GroupPolicy",
-        is_attachment: true,
-        inline_policy_of: Some("Group"),
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        migration: MigrationFacts { inline_policy_of: Some("Group"), ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::InstanceProfile",
-        naming: Naming::AnyCase("InstanceProfileName", 128),
-        physical_id_is_identifier: true,
+        names: NameFacts { naming: Naming::AnyCase("InstanceProfileName", 128), ..NameFacts::ORDINARY },
+        migration: MigrationFacts { physical_id_is_identifier: true, ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::ManagedPolicy",
-        naming: Naming::AnyCase("ManagedPolicyName", 128),
-        only_stores_names: true,
-        shared_lists: &["Groups", "Roles", "Users"],
-        listed_resources: &[
-            holders("Groups", "AWS::IAM::Group"),
-            holders("Roles", "AWS::IAM::Role"),
-            holders("Users", "AWS::IAM::User"),
-        ],
+        names: NameFacts { naming: Naming::AnyCase("ManagedPolicyName", 128), ..NameFacts::ORDINARY },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
+        update: UpdateFacts { shared_lists: &["Groups", "Roles", "Users"], ..UpdateFacts::ORDINARY },
+        drift: DriftFacts {
+            listed_resources: &[
+                holders("Groups", "AWS::IAM::Group"),
+                holders("Roles", "AWS::IAM::Role"),
+                holders("Users", "AWS::IAM::User"),
+            ],
+            ..DriftFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::Policy",
-        expansion: Some(&Expansion {
-            targets: &[
-                ("Groups", "AWS::IAM::GroupPolicy", "GroupName"),
-                ("Roles", "AWS::IAM::RolePolicy", "RoleName"),
-                ("Users", "AWS::IAM::UserPolicy", "UserName"),
-            ],
-            shared: &["PolicyName", "PolicyDocument"],
-            reference: Some("PolicyName"),
-        }),
-        only_stores_names: true,
+        identity: IdentityFacts {
+            expansion: Some(&Expansion {
+                targets: &[
+                    ("Groups", "AWS::IAM::GroupPolicy", "GroupName"),
+                    ("Roles", "AWS::IAM::RolePolicy", "RoleName"),
+                    ("Users", "AWS::IAM::UserPolicy", "UserName"),
+                ],
+                shared: &["PolicyName", "PolicyDocument"],
+                reference: Some("PolicyName"),
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::Role",
-        embedded: Some(Embedded {
-            list: "Policies",
-            type_name: "AWS::IAM::RolePolicy",
-            parent: "RoleName",
-            fields: &["PolicyDocument", "PolicyName"],
-        }),
-        naming: Naming::AnyCase("RoleName", 64),
-        shared_lists: &["ManagedPolicyArns", "Policies"],
-        empty_by_default: &["ManagedPolicyArns", "Policies"],
-        always_returned: Properties::All,
-        listed_resources: &[managed_policies("Roles"), inline_policies("AWS::IAM::RolePolicy", "RoleName")],
-        physical_id_is_identifier: true,
+        identity: IdentityFacts {
+            embedded: Some(Embedded {
+                list: "Policies",
+                type_name: "AWS::IAM::RolePolicy",
+                parent: "RoleName",
+                fields: &["PolicyDocument", "PolicyName"],
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        names: NameFacts { naming: Naming::AnyCase("RoleName", 64), ..NameFacts::ORDINARY },
+        update: UpdateFacts { shared_lists: &["ManagedPolicyArns", "Policies"], ..UpdateFacts::ORDINARY },
+        drift: DriftFacts {
+            empty_by_default: &["ManagedPolicyArns", "Policies"],
+            always_returned: Properties::All,
+            listed_resources: &[
+                managed_policies("Roles"),
+                inline_policies("AWS::IAM::RolePolicy", "RoleName"),
+            ],
+            ..DriftFacts::ORDINARY
+        },
+        migration: MigrationFacts { physical_id_is_identifier: true, ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::RolePolicy",
-        is_attachment: true,
-        only_stores_names: true,
-        inline_policy_of: Some("Role"),
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
+        migration: MigrationFacts { inline_policy_of: Some("Role"), ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::User",
-        embedded: Some(Embedded {
-            list: "Policies",
-            type_name: "AWS::IAM::UserPolicy",
-            parent: "UserName",
-            fields: &["PolicyDocument", "PolicyName"],
-        }),
-        naming: Naming::AnyCase("UserName", 64),
-        shared_lists: &["Groups", "ManagedPolicyArns", "Policies"],
-        empty_by_default: &["Groups", "ManagedPolicyArns", "Policies"],
-        listed_resources: &[
-            managed_policies("Users"),
-            inline_policies("AWS::IAM::UserPolicy", "UserName"),
-            ListedResources {
-                list: "Groups",
-                item_type: "AWS::IAM::UserToGroupAddition",
-                owner: "Users",
-                item: ListedItem::Property("GroupName"),
-            },
-        ],
-        physical_id_is_identifier: true,
+        identity: IdentityFacts {
+            embedded: Some(Embedded {
+                list: "Policies",
+                type_name: "AWS::IAM::UserPolicy",
+                parent: "UserName",
+                fields: &["PolicyDocument", "PolicyName"],
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        names: NameFacts { naming: Naming::AnyCase("UserName", 64), ..NameFacts::ORDINARY },
+        update: UpdateFacts {
+            shared_lists: &["Groups", "ManagedPolicyArns", "Policies"],
+            ..UpdateFacts::ORDINARY
+        },
+        drift: DriftFacts {
+            empty_by_default: &["Groups", "ManagedPolicyArns", "Policies"],
+            listed_resources: &[
+                managed_policies("Users"),
+                inline_policies("AWS::IAM::UserPolicy", "UserName"),
+                ListedResources {
+                    list: "Groups",
+                    item_type: "AWS::IAM::UserToGroupAddition",
+                    owner: "Users",
+                    item: ListedItem::Property("GroupName"),
+                },
+            ],
+            ..DriftFacts::ORDINARY
+        },
+        migration: MigrationFacts { physical_id_is_identifier: true, ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::UserPolicy",
-        is_attachment: true,
-        inline_policy_of: Some("User"),
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        migration: MigrationFacts { inline_policy_of: Some("User"), ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IAM::UserToGroupAddition",
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            service: Service::Iam,
-            action: "RemoveUserFromGroup",
-            identifier: &["GroupName", "UserName"],
-            snapshot: None,
-            no_snapshot: None,
-            describe: None,
-        })),
-        deleted_identifiers: Some(memberships),
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                service: Service::Iam,
+                action: "RemoveUserFromGroup",
+                identifier: &["GroupName", "UserName"],
+                snapshot: None,
+                no_snapshot: None,
+                describe: None,
+            })),
+            deleted_identifiers: Some(memberships),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::resource_types::{Grant, Naming, ORDINARY, Properties, ToleratedRefusal, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, CloudFormationFacts, DeleteFacts, DriftFacts, Grant, NameFacts, Naming, ORDINARY,
+    PlanFacts, Properties, RequestFacts, TimingFacts, ToleratedRefusal, TypeFacts,
+};
 
 pub(crate) const LAMBDA_ALIAS: &str = "AWS::Lambda::Alias";
 /// The type that shifts the traffic of an alias.
@@ -11,49 +14,72 @@ pub(crate) const DEPLOYMENT_GROUP: &str = "AWS::CodeDeploy::DeploymentGroup";
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: LAMBDA_ALIAS,
-        changed_by_aws: &["FunctionVersion", "RoutingConfig"],
-        update_policies: &["CodeDeployLambdaAliasUpdate"],
+        drift: DriftFacts { changed_by_aws: &["FunctionVersion", "RoutingConfig"], ..DriftFacts::ORDINARY },
+        cloudformation: CloudFormationFacts {
+            update_policies: &["CodeDeployLambdaAliasUpdate"],
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Lambda::EventSourceMapping",
-        fixed_defaults: Some(|_| json!({ "Enabled": true })),
+        drift: DriftFacts { fixed_defaults: Some(|_| json!({ "Enabled": true })), ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Lambda::Function",
-        naming: Naming::AnyCase("FunctionName", 64),
-        typical_seconds: 8,
-        // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,
-        // "Lambda function states"). Its log group must not come after a mapping, whose first event would make Lambda create one.
-        usable_early_by: Some(&[
-            "AWS::ApiGateway::Method",
-            "AWS::Lambda::EventSourceMapping",
-            "AWS::Lambda::Url",
-            "AWS::Logs::LogGroup",
-        ]),
-        // A function's code is uploaded again only when it changes (requirement P15).
-        not_sent_again: &["Code"],
-        always_returned: Properties::Only(&["Environment"]),
-        fixed_defaults: Some(defaults_of_function),
+        names: NameFacts { naming: Naming::AnyCase("FunctionName", 64), ..NameFacts::ORDINARY },
+        request: RequestFacts {
+            // A function's code is uploaded again only when it changes (requirement P15).
+            not_sent_again: &["Code"],
+            ..RequestFacts::ORDINARY
+        },
+        timing: TimingFacts {
+            typical_seconds: 8,
+            // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,
+            // "Lambda function states"). Its log group must not come after a mapping, whose first event would make Lambda create one.
+            usable_early_by: Some(&[
+                "AWS::ApiGateway::Method",
+                "AWS::Lambda::EventSourceMapping",
+                "AWS::Lambda::Url",
+                "AWS::Logs::LogGroup",
+            ]),
+            ..TimingFacts::ORDINARY
+        },
+        drift: DriftFacts {
+            always_returned: Properties::Only(&["Environment"]),
+            fixed_defaults: Some(defaults_of_function),
+            ..DriftFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::Lambda::LayerVersion", typical_seconds: 7, ..ORDINARY },
-    TypeFacts { name: "AWS::Lambda::NetworkConnector", versions: &["LatestVersionArn"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Lambda::LayerVersion",
+        timing: TimingFacts { typical_seconds: 7, ..TimingFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::Lambda::NetworkConnector",
+        attributes: AttributeFacts { versions: &["LatestVersionArn"], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Lambda::Permission",
-        reference: Some("Id"),
-        grant: Some(Grant::Statement(statement)),
-        only_stores_names: true,
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        plan: PlanFacts { grant: Some(Grant::Statement(statement)), ..PlanFacts::ORDINARY },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Lambda::Version",
-        // CloudFormation leaves it, too (aws-cdk-cli pull request 1564).
-        stays_by_design: Some(ToleratedRefusal {
-            refusal: "replicated function",
-            warning: replicated_version,
-        }),
+        delete: DeleteFacts {
+            // CloudFormation leaves it, too (aws-cdk-cli pull request 1564).
+            stays_by_design: Some(ToleratedRefusal {
+                refusal: "replicated function",
+                warning: replicated_version,
+            }),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

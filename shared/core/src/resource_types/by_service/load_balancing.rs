@@ -1,44 +1,61 @@
 //! What is special about the types of Elastic Load Balancing.
 
-use crate::resource_types::{Naming, ORDINARY, TypeFacts, echoes};
+use crate::resource_types::{
+    DriftFacts, NameFacts, Naming, ORDINARY, RequestFacts, TimingFacts, TypeFacts, echoes,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ElasticLoadBalancing::LoadBalancer",
-        naming: Naming::AnyCase("LoadBalancerName", 32),
+        names: NameFacts { naming: Naming::AnyCase("LoadBalancerName", 32), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElasticLoadBalancingV2::Listener",
-        filled_by_aws: &["ListenerAttributes"],
-        changed_by_aws: &["DefaultActions"],
+        drift: DriftFacts {
+            filled_by_aws: &["ListenerAttributes"],
+            changed_by_aws: &["DefaultActions"],
+            ..DriftFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElasticLoadBalancingV2::ListenerRule",
-        drop_refused_echoes: Some(echoes::of_listener_rule),
+        request: RequestFacts {
+            drop_refused_echoes: Some(echoes::of_listener_rule),
+            ..RequestFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElasticLoadBalancingV2::LoadBalancer",
-        naming: Naming::AnyCase("Name", 32),
-        reserved_prefixes: &["internal-"],
-        typical_seconds: 156,
-        usable_early_by: Some(&[
-            "AWS::ECS::Service",
-            "AWS::ElasticLoadBalancingV2::Listener",
-            "AWS::ElasticLoadBalancingV2::ListenerRule",
-            "AWS::Route53::RecordSet",
-        ]),
-        filled_by_aws: &["LoadBalancerAttributes"],
+        names: NameFacts {
+            naming: Naming::AnyCase("Name", 32),
+            reserved_prefixes: &["internal-"],
+            ..NameFacts::ORDINARY
+        },
+        timing: TimingFacts {
+            typical_seconds: 156,
+            usable_early_by: Some(&[
+                "AWS::ECS::Service",
+                "AWS::ElasticLoadBalancingV2::Listener",
+                "AWS::ElasticLoadBalancingV2::ListenerRule",
+                "AWS::Route53::RecordSet",
+            ]),
+            ..TimingFacts::ORDINARY
+        },
+        drift: DriftFacts { filled_by_aws: &["LoadBalancerAttributes"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ElasticLoadBalancingV2::TargetGroup",
-        drop_refused_echoes: Some(echoes::of_target_group),
-        naming: Naming::AnyCase("Name", 32),
-        typical_seconds: 17,
-        filled_by_aws: &["TargetGroupAttributes"],
+        names: NameFacts { naming: Naming::AnyCase("Name", 32), ..NameFacts::ORDINARY },
+        request: RequestFacts {
+            drop_refused_echoes: Some(echoes::of_target_group),
+            ..RequestFacts::ORDINARY
+        },
+        timing: TimingFacts { typical_seconds: 17, ..TimingFacts::ORDINARY },
+        drift: DriftFacts { filled_by_aws: &["TargetGroupAttributes"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
 ];

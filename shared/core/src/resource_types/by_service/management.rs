@@ -2,41 +2,62 @@
 
 use serde_json::Value;
 
-use crate::resource_types::{Naming, ORDINARY, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, DriftFacts, NameFacts, Naming, ORDINARY, PlanFacts, RequestFacts, TimingFacts, TypeFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::AppConfig::Deployment", reference: Some("DeploymentNumber"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::AppConfig::Deployment",
+        attributes: AttributeFacts { reference: Some("DeploymentNumber"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::CE::CostCategory",
-        // AWS adds their type to the rules.
-        adds_to_documents: true,
+        drift: DriftFacts {
+            // AWS adds their type to the rules.
+            adds_to_documents: true,
+            ..DriftFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Config::ConfigRule",
-        naming: Naming::AnyCase("ConfigRuleName", 128),
-        reserved_prefixes: &["aws"],
+        names: NameFacts {
+            naming: Naming::AnyCase("ConfigRuleName", 128),
+            reserved_prefixes: &["aws"],
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::ServiceCatalogAppRegistry::ResourceAssociation",
-        is_passed_over: Some(adds_own_stack),
-        passed_over_because: Some("AppRegistry applications can contain only CloudFormation stacks"),
+        plan: PlanFacts {
+            is_passed_over: Some(adds_own_stack),
+            passed_over_because: Some("AppRegistry applications can contain only CloudFormation stacks"),
+            ..PlanFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::SSM::Document",
-        reserved_prefixes: &["aws", "amazon", "amzn"],
-        // A new version of a document has only the attachments that come with it.
-        needs_write_only_again: true,
+        names: NameFacts { reserved_prefixes: &["aws", "amazon", "amzn"], ..NameFacts::ORDINARY },
+        request: RequestFacts {
+            // A new version of a document has only the attachments that come with it.
+            needs_write_only_again: true,
+            ..RequestFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::SSM::Parameter",
-        naming: Naming::AnyCase("Name", 1011),
-        reserved_prefixes: &["aws", "ssm"],
-        only_stores_names: true,
-        parameter_name: Some("Name"),
+        names: NameFacts {
+            naming: Naming::AnyCase("Name", 1011),
+            reserved_prefixes: &["aws", "ssm"],
+            ..NameFacts::ORDINARY
+        },
+        plan: PlanFacts { parameter_name: Some("Name"), ..PlanFacts::ORDINARY },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
 ];

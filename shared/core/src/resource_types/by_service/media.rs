@@ -1,10 +1,29 @@
 //! What is special about the types of the services for video.
 
-use crate::resource_types::{ORDINARY, TypeFacts};
+use crate::resource_types::{AttributeFacts, ORDINARY, TypeFacts};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::IVS::IngestConfiguration", minted_secrets: &["StreamKey"], ..ORDINARY },
-    TypeFacts { name: "AWS::IVS::StreamKey", minted_secrets: &["Value"], ..ORDINARY },
-    TypeFacts { name: "AWS::MediaLive::Channel", conditional_attributes: &[("Inputs", None)], ..ORDINARY },
-    TypeFacts { name: "AWS::MediaPackage::Channel", minted_secrets: &["HlsIngest"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::IVS::IngestConfiguration",
+        attributes: AttributeFacts { minted_secrets: &["StreamKey"], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::IVS::StreamKey",
+        attributes: AttributeFacts { minted_secrets: &["Value"], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::MediaLive::Channel",
+        attributes: AttributeFacts {
+            conditional_attributes: &[("Inputs", None)],
+            ..AttributeFacts::ORDINARY
+        },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::MediaPackage::Channel",
+        attributes: AttributeFacts { minted_secrets: &["HlsIngest"], ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
 ];

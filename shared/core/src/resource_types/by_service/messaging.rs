@@ -3,124 +3,205 @@
 use crate::name::{Account, Region};
 use crate::resource_types::Suffix;
 use crate::resource_types::{
-    Embedded, Expansion, Naming, ORDINARY, Properties, Spelling, ToleratedRefusal, ToolId, TypeFacts,
+    AttributeFacts, DeleteFacts, DriftFacts, Embedded, Expansion, IdentifierFacts, IdentityFacts,
+    MigrationFacts, NameFacts, Naming, ORDINARY, Properties, RequestFacts, Spelling, TimingFacts,
+    ToleratedRefusal, ToolId, TypeFacts, UpdateFacts,
 };
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::AmazonMQ::Broker", changed_by_aws: &["EngineVersion"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::AmazonMQ::Broker",
+        drift: DriftFacts { changed_by_aws: &["EngineVersion"], ..DriftFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Events::Rule",
-        name_scope: &["EventBusName"],
-        spelling: Some(Spelling {
-            property: "EventBusName",
-            normalized: |bus| if bus.is_empty() { "default" } else { bus }.to_owned(),
-        }),
-        reference_of_identifier: Some(event_rule_reference),
-        identifier_of_reference: Some(event_rule_arn),
-        identifier_of_name: Some(event_rule_arn),
-        only_stores_names: true,
-        passes_on_requests: true,
-        always_returned: Properties::All,
-        tool_id: Some(ToolId::Whole(|arn| arn.starts_with("arn:").then(|| arn.to_owned()))),
+        identity: IdentityFacts {
+            name_scope: &["EventBusName"],
+            spelling: Some(Spelling {
+                property: "EventBusName",
+                normalized: |bus| if bus.is_empty() { "default" } else { bus }.to_owned(),
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        identifier: IdentifierFacts {
+            identifier_of_reference: Some(event_rule_arn),
+            identifier_of_name: Some(event_rule_arn),
+            ..IdentifierFacts::ORDINARY
+        },
+        attributes: AttributeFacts {
+            reference_of_identifier: Some(event_rule_reference),
+            ..AttributeFacts::ORDINARY
+        },
+        timing: TimingFacts { only_stores_names: true, passes_on_requests: true, ..TimingFacts::ORDINARY },
+        drift: DriftFacts { always_returned: Properties::All, ..DriftFacts::ORDINARY },
+        migration: MigrationFacts {
+            tool_id: Some(ToolId::Whole(|arn| arn.starts_with("arn:").then(|| arn.to_owned()))),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::IoT::Thing",
-        // A thing connects with its name, which may also be in its certificate and policies.
-        naming: Naming::Never,
+        names: NameFacts {
+            // A thing connects with its name, which may also be in its certificate and policies.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Scheduler::Schedule",
-        name_scope: &["GroupName"],
-        scope_outside_identifier: Some(("GroupName", "default")),
-        // The group is a part of the ARN.
-        also_create_only: &["GroupName"],
-        spelling: Some(Spelling {
-            property: "GroupName",
-            normalized: |group| if group.is_empty() { "default" } else { group }.to_owned(),
-        }),
+        identity: IdentityFacts {
+            name_scope: &["GroupName"],
+            scope_outside_identifier: Some(("GroupName", "default")),
+            spelling: Some(Spelling {
+                property: "GroupName",
+                normalized: |group| if group.is_empty() { "default" } else { group }.to_owned(),
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        update: UpdateFacts {
+            // The group is a part of the ARN.
+            also_create_only: &["GroupName"],
+            ..UpdateFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::SES::ConfigurationSetEventDestination", reference: Some("Id"), ..ORDINARY },
-    TypeFacts { name: "AWS::SES::ConfigurationSet", naming: Naming::AnyCase("Name", 64), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SES::ConfigurationSetEventDestination",
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::SES::ConfigurationSet",
+        names: NameFacts { naming: Naming::AnyCase("Name", 64), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SES::ReceiptRule",
-        attribute_aliases: &[("Id", "RuleName")],
-        reference: Some("RuleName"),
+        attributes: AttributeFacts {
+            attribute_aliases: &[("Id", "RuleName")],
+            reference: Some("RuleName"),
+            ..AttributeFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::SNS::Subscription",
-        is_attachment: true,
-        identified_by: &["TopicArn", "Protocol", "Endpoint"],
-        is_replaced_for_secrets: true,
-        // Requirement P20. Source: Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription".
-        stays_by_design: Some(ToleratedRefusal {
-            refusal: "pending confirmation",
-            warning: unconfirmed_subscription,
-        }),
+        identity: IdentityFacts {
+            is_attachment: true,
+            identified_by: &["TopicArn", "Protocol", "Endpoint"],
+            ..IdentityFacts::ORDINARY
+        },
+        delete: DeleteFacts {
+            // Requirement P20. Source: Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription".
+            stays_by_design: Some(ToleratedRefusal {
+                refusal: "pending confirmation",
+                warning: unconfirmed_subscription,
+            }),
+            ..DeleteFacts::ORDINARY
+        },
+        drift: DriftFacts { is_replaced_for_secrets: true, ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::SNS::Topic",
-        embedded: Some(Embedded {
-            list: "Subscription",
-            type_name: "AWS::SNS::Subscription",
-            parent: "TopicArn",
-            fields: &["Endpoint", "Protocol"],
-        }),
-        naming: Naming::AnyCase("TopicName", 256),
-        identifier_of_name: Some(|account, region, name| {
-            format!("arn:{}:sns:{region}:{account}:{name}", region.partition().name)
-        }),
-        name_suffix: Some(Suffix { when: "FifoTopic", text: ".fifo" }),
-        shared_lists: &["Subscription"],
-        always_returned: Properties::All,
+        identity: IdentityFacts {
+            embedded: Some(Embedded {
+                list: "Subscription",
+                type_name: "AWS::SNS::Subscription",
+                parent: "TopicArn",
+                fields: &["Endpoint", "Protocol"],
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        names: NameFacts {
+            naming: Naming::AnyCase("TopicName", 256),
+            name_suffix: Some(Suffix { when: "FifoTopic", text: ".fifo" }),
+            ..NameFacts::ORDINARY
+        },
+        identifier: IdentifierFacts {
+            identifier_of_name: Some(|account, region, name| {
+                format!("arn:{}:sns:{region}:{account}:{name}", region.partition().name)
+            }),
+            ..IdentifierFacts::ORDINARY
+        },
+        update: UpdateFacts { shared_lists: &["Subscription"], ..UpdateFacts::ORDINARY },
+        drift: DriftFacts { always_returned: Properties::All, ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::SNS::TopicInlinePolicy", is_attachment: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SNS::TopicInlinePolicy",
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SNS::TopicPolicy",
-        expansion: Some(&Expansion {
-            targets: &[("Topics", "AWS::SNS::TopicInlinePolicy", "TopicArn")],
-            shared: &["PolicyDocument"],
-            reference: None,
-        }),
+        identity: IdentityFacts {
+            expansion: Some(&Expansion {
+                targets: &[("Topics", "AWS::SNS::TopicInlinePolicy", "TopicArn")],
+                shared: &["PolicyDocument"],
+                reference: None,
+            }),
+            ..IdentityFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::SQS::Queue",
-        naming: Naming::AnyCase("QueueName", 80),
-        identifier_of_name: Some(|account, region, name| {
-            format!("https://sqs.{region}.{}/{account}/{name}", region.partition().url_suffix)
-        }),
-        name_suffix: Some(Suffix { when: "FifoQueue", text: ".fifo" }),
-        always_returned: Properties::All,
+        names: NameFacts {
+            naming: Naming::AnyCase("QueueName", 80),
+            name_suffix: Some(Suffix { when: "FifoQueue", text: ".fifo" }),
+            ..NameFacts::ORDINARY
+        },
+        identifier: IdentifierFacts {
+            identifier_of_name: Some(|account, region, name| {
+                format!("https://sqs.{region}.{}/{account}/{name}", region.partition().url_suffix)
+            }),
+            ..IdentifierFacts::ORDINARY
+        },
+        drift: DriftFacts { always_returned: Properties::All, ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::SQS::QueueInlinePolicy", is_attachment: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::SQS::QueueInlinePolicy",
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SQS::QueuePolicy",
-        expansion: Some(&Expansion {
-            targets: &[("Queues", "AWS::SQS::QueueInlinePolicy", "Queue")],
-            shared: &["PolicyDocument"],
-            reference: None,
-        }),
+        identity: IdentityFacts {
+            expansion: Some(&Expansion {
+                targets: &[("Queues", "AWS::SQS::QueueInlinePolicy", "Queue")],
+                shared: &["PolicyDocument"],
+                reference: None,
+            }),
+            ..IdentityFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::StepFunctions::StateMachine",
-        naming: Naming::AnyCase("StateMachineName", 80),
-        identifier_of_name: Some(|account, region, name| {
-            format!("arn:{}:states:{region}:{account}:stateMachine:{name}", region.partition().name)
-        }),
-        versions: &["StateMachineRevisionId"],
-        update_returns_version: true,
-        // The model of AWS has the definition as text, in which everything is substituted, and a state
-        // machine can have only one form (AWS CloudFormation Template Reference,
-        // `AWS::StepFunctions::StateMachine`).
-        definition: Some(("Definition", "DefinitionString")),
+        names: NameFacts { naming: Naming::AnyCase("StateMachineName", 80), ..NameFacts::ORDINARY },
+        identifier: IdentifierFacts {
+            identifier_of_name: Some(|account, region, name| {
+                format!("arn:{}:states:{region}:{account}:stateMachine:{name}", region.partition().name)
+            }),
+            ..IdentifierFacts::ORDINARY
+        },
+        attributes: AttributeFacts {
+            versions: &["StateMachineRevisionId"],
+            update_returns_version: true,
+            ..AttributeFacts::ORDINARY
+        },
+        request: RequestFacts {
+            // The model of AWS has the definition as text, in which everything is substituted, and a state
+            // machine can have only one form (AWS CloudFormation Template Reference,
+            // `AWS::StepFunctions::StateMachine`).
+            definition: Some(("Definition", "DefinitionString")),
+            ..RequestFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

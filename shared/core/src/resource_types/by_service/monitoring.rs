@@ -1,52 +1,69 @@
 //! What is special about the types of the services for metrics, logs and trails.
 
-use crate::resource_types::{Naming, ORDINARY, Properties, ToolId, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, DriftFacts, MigrationFacts, NameFacts, Naming, ORDINARY, PlanFacts, Properties,
+    TimingFacts, ToolId, TypeFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CloudTrail::Trail",
-        naming: Naming::AnyCase("TrailName", 128),
-        filled_by_aws: &["EventSelectors"],
-        tool_id: Some(ToolId::Whole(|arn| arn.split_once(":trail/").map(|(_, name)| name.to_owned()))),
+        names: NameFacts { naming: Naming::AnyCase("TrailName", 128), ..NameFacts::ORDINARY },
+        drift: DriftFacts { filled_by_aws: &["EventSelectors"], ..DriftFacts::ORDINARY },
+        migration: MigrationFacts {
+            tool_id: Some(ToolId::Whole(|arn| arn.split_once(":trail/").map(|(_, name)| name.to_owned()))),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::CloudWatch::Alarm",
-        naming: Naming::AnyCase("AlarmName", 255),
-        is_alarm: true,
-        only_stores_names: true,
+        names: NameFacts { naming: Naming::AnyCase("AlarmName", 255), ..NameFacts::ORDINARY },
+        plan: PlanFacts { is_alarm: true, ..PlanFacts::ORDINARY },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::CloudWatch::CompositeAlarm",
-        naming: Naming::AnyCase("AlarmName", 255),
-        is_alarm: true,
+        names: NameFacts { naming: Naming::AnyCase("AlarmName", 255), ..NameFacts::ORDINARY },
+        plan: PlanFacts { is_alarm: true, ..PlanFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::CloudWatch::Dashboard",
-        naming: Naming::AnyCase("DashboardName", 255),
-        only_stores_names: true,
+        names: NameFacts { naming: Naming::AnyCase("DashboardName", 255), ..NameFacts::ORDINARY },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::CloudWatch::MetricStream", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::CloudWatch::MetricStream",
+        names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Logs::LogGroup",
-        naming: Naming::AnyCase("LogGroupName", 512),
-        reserved_prefixes: &["aws/"],
-        always_returned: Properties::All,
+        names: NameFacts {
+            naming: Naming::AnyCase("LogGroupName", 512),
+            reserved_prefixes: &["aws/"],
+            ..NameFacts::ORDINARY
+        },
+        drift: DriftFacts { always_returned: Properties::All, ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::Logs::LogStream", naming: Naming::AnyCase("LogStreamName", 512), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Logs::LogStream",
+        names: NameFacts { naming: Naming::AnyCase("LogStreamName", 512), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Logs::MetricFilter",
-        naming: Naming::AnyCase("FilterName", 512),
-        reference: Some("FilterName"),
+        names: NameFacts { naming: Naming::AnyCase("FilterName", 512), ..NameFacts::ORDINARY },
+        attributes: AttributeFacts { reference: Some("FilterName"), ..AttributeFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Logs::SubscriptionFilter",
-        naming: Naming::AnyCase("FilterName", 512),
+        names: NameFacts { naming: Naming::AnyCase("FilterName", 512), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
 ];

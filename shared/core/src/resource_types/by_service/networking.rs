@@ -3,69 +3,116 @@
 use serde_json::Value;
 
 use crate::json::scalar;
-use crate::resource_types::{Naming, ORDINARY, Spelling, ToolId, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, IdentifierFacts, IdentityFacts, MigrationFacts, NameFacts, Naming, ORDINARY, Spelling,
+    TimingFacts, ToolId, TypeFacts, UpdateFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CloudFront::Distribution",
-        typical_seconds: 232,
-        // The handler of a deployment to a bucket invalidates paths, which a distribution accepts at any
-        // time.
-        usable_early_by: Some(&["AWS::Route53::RecordSet", "Custom::CDKBucketDeployment"]),
-        // It takes four minutes until all edge locations have a new distribution. Its domain name works
-        // earlier, and requests come to edge locations that have it.
-        stabilizes_later: true,
+        timing: TimingFacts {
+            typical_seconds: 232,
+            // The handler of a deployment to a bucket invalidates paths, which a distribution accepts at any
+            // time.
+            usable_early_by: Some(&["AWS::Route53::RecordSet", "Custom::CDKBucketDeployment"]),
+            // It takes four minutes until all edge locations have a new distribution. Its domain name works
+            // earlier, and requests come to edge locations that have it.
+            stabilizes_later: true,
+            ..TimingFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Route53::HostedZone",
-        // The name is a domain name.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The name is a domain name.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Route53::RecordSet",
-        reference_of_identifier: Some(|id| Some(id.split('|').next()?.trim_end_matches('.').to_owned())),
-        changing_identifier: &["SetIdentifier", "Type"],
-        missing_identifier_part: Some(|_, _| Some(("SetIdentifier", ""))),
-        // An update would add a record with the new name, and leave the old one.
-        also_create_only: &["Name"],
-        spelling: Some(Spelling {
-            property: "Name",
-            normalized: |name| name.trim_end_matches('.').to_lowercase(),
-        }),
-        tool_id: Some(ToolId::Parts(3, record_set_identifier)),
+        identity: IdentityFacts {
+            spelling: Some(Spelling {
+                property: "Name",
+                normalized: |name| name.trim_end_matches('.').to_lowercase(),
+            }),
+            ..IdentityFacts::ORDINARY
+        },
+        identifier: IdentifierFacts {
+            changing_identifier: &["SetIdentifier", "Type"],
+            missing_identifier_part: Some(|_, _| Some(("SetIdentifier", ""))),
+            ..IdentifierFacts::ORDINARY
+        },
+        attributes: AttributeFacts {
+            reference_of_identifier: Some(|id| Some(id.split('|').next()?.trim_end_matches('.').to_owned())),
+            ..AttributeFacts::ORDINARY
+        },
+        update: UpdateFacts {
+            // An update would add a record with the new name, and leave the old one.
+            also_create_only: &["Name"],
+            ..UpdateFacts::ORDINARY
+        },
+        migration: MigrationFacts {
+            tool_id: Some(ToolId::Parts(3, record_set_identifier)),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::ServiceDiscovery::Instance", reference: Some("InstanceId"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::ServiceDiscovery::Instance",
+        attributes: AttributeFacts { reference: Some("InstanceId"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::ServiceDiscovery::Service",
-        // The name is a domain name.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The name is a domain name.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::VpcLattice::Listener", name_scope: &["ServiceIdentifier"], ..ORDINARY },
+    TypeFacts {
+        name: "AWS::VpcLattice::Listener",
+        identity: IdentityFacts { name_scope: &["ServiceIdentifier"], ..IdentityFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::VpcLattice::Rule",
-        name_scope: &["ListenerIdentifier", "ServiceIdentifier"],
+        identity: IdentityFacts {
+            name_scope: &["ListenerIdentifier", "ServiceIdentifier"],
+            ..IdentityFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::VpcLattice::Service",
-        naming: Naming::LowerCase("Name", 40),
-        reserved_prefixes: &["svc-"],
+        names: NameFacts {
+            naming: Naming::LowerCase("Name", 40),
+            reserved_prefixes: &["svc-"],
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::VpcLattice::ServiceNetwork",
-        naming: Naming::LowerCase("Name", 63),
-        reserved_prefixes: &["servicenetwork-"],
+        names: NameFacts {
+            naming: Naming::LowerCase("Name", 63),
+            reserved_prefixes: &["servicenetwork-"],
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::VpcLattice::TargetGroup",
-        naming: Naming::LowerCase("Name", 128),
-        reserved_prefixes: &["tg-"],
+        names: NameFacts {
+            naming: Naming::LowerCase("Name", 128),
+            reserved_prefixes: &["tg-"],
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

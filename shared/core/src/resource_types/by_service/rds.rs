@@ -4,123 +4,156 @@ use serde_json::{Value, json};
 
 use crate::json::strings;
 use crate::resource_types::Service;
-use crate::resource_types::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
+use crate::resource_types::{
+    AttributeFacts, CloudFormationFacts, DeleteAction, DeleteFacts, DriftFacts, NameFacts, Naming, ORDINARY,
+    RequestFacts, ServiceDelete, TimingFacts, TypeFacts, UpdateFacts, echoes,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::DocDB::DBCluster",
-        // DocumentDB has the API of RDS.
-        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
-        more_attributes: &["Port"],
+        attributes: AttributeFacts { more_attributes: &["Port"], ..AttributeFacts::ORDINARY },
+        delete: DeleteFacts {
+            // DocumentDB has the API of RDS.
+            service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::DocDB::DBClusterParameterGroup",
-        naming: Naming::LowerCase("Name", 255),
+        names: NameFacts { naming: Naming::LowerCase("Name", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::DocDB::DBInstance",
-        // DocumentDB has the API of RDS.
-        service_delete: Some(ServiceDelete::Action(&DeleteAction { snapshot: None, ..INSTANCE })),
+        delete: DeleteFacts {
+            // DocumentDB has the API of RDS.
+            service_delete: Some(ServiceDelete::Action(&DeleteAction { snapshot: None, ..INSTANCE })),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::DocDB::DBSubnetGroup",
-        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        names: NameFacts { naming: Naming::LowerCase("DBSubnetGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Neptune::DBCluster",
-        naming: Naming::LowerCase("DBClusterIdentifier", 63),
-        // Neptune has the API of RDS.
-        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
-        delete_options: Some(options_of_neptune_cluster),
-        deleted_by_handler_with: Some("GlobalClusterIdentifier"),
+        names: NameFacts { naming: Naming::LowerCase("DBClusterIdentifier", 63), ..NameFacts::ORDINARY },
+        delete: DeleteFacts {
+            // Neptune has the API of RDS.
+            service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+            delete_options: Some(options_of_neptune_cluster),
+            deleted_by_handler_with: Some("GlobalClusterIdentifier"),
+            ..DeleteFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Neptune::DBClusterParameterGroup",
-        naming: Naming::LowerCase("Name", 255),
+        names: NameFacts { naming: Naming::LowerCase("Name", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Neptune::DBInstance",
-        naming: Naming::LowerCase("DBInstanceIdentifier", 63),
+        names: NameFacts { naming: Naming::LowerCase("DBInstanceIdentifier", 63), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::Neptune::DBParameterGroup", naming: Naming::LowerCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Neptune::DBParameterGroup",
+        names: NameFacts { naming: Naming::LowerCase("Name", 255), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Neptune::DBSubnetGroup",
-        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        names: NameFacts { naming: Naming::LowerCase("DBSubnetGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::DBCluster",
-        naming: Naming::LowerCase("DBClusterIdentifier", 63),
-        typical_seconds: 300,
-        update_minutes: 2160,
-        leaves_snapshot: Some(|_| true),
-        service_delete: Some(ServiceDelete::Action(&CLUSTER)),
-        delete_options: Some(options_of_database),
-        before_delete: Some(leave_global_database),
-        only_grows: ONLY_GROWS,
-        changed_by_aws: &["EngineVersion"],
+        names: NameFacts { naming: Naming::LowerCase("DBClusterIdentifier", 63), ..NameFacts::ORDINARY },
+        timing: TimingFacts { typical_seconds: 300, update_minutes: 2160, ..TimingFacts::ORDINARY },
+        update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
+        delete: DeleteFacts {
+            leaves_snapshot: Some(|_| true),
+            service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+            delete_options: Some(options_of_database),
+            before_delete: Some(leave_global_database),
+            ..DeleteFacts::ORDINARY
+        },
+        drift: DriftFacts { changed_by_aws: &["EngineVersion"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::DBClusterParameterGroup",
-        naming: Naming::LowerCase("DBClusterParameterGroupName", 255),
+        names: NameFacts {
+            naming: Naming::LowerCase("DBClusterParameterGroupName", 255),
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::DBInstance",
-        naming: Naming::LowerCase("DBInstanceIdentifier", 63),
-        typical_seconds: 339,
-        update_minutes: 2160,
-        drop_refused_echoes: Some(echoes::of_database),
-        // Only a stand-alone instance does.
-        leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
-        // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
-        no_snapshot_with: &["DBClusterIdentifier", "SourceDBClusterIdentifier", "SourceDBInstanceIdentifier"],
-        service_delete: Some(ServiceDelete::Action(&INSTANCE)),
-        delete_options: Some(options_of_instance),
-        only_grows: ONLY_GROWS,
-        changed_by_aws: &["AllocatedStorage", "EngineVersion"],
+        names: NameFacts { naming: Naming::LowerCase("DBInstanceIdentifier", 63), ..NameFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::of_database), ..RequestFacts::ORDINARY },
+        timing: TimingFacts { typical_seconds: 339, update_minutes: 2160, ..TimingFacts::ORDINARY },
+        update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
+        delete: DeleteFacts {
+            // Only a stand-alone instance does.
+            leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
+            // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
+            no_snapshot_with: &[
+                "DBClusterIdentifier",
+                "SourceDBClusterIdentifier",
+                "SourceDBInstanceIdentifier",
+            ],
+            service_delete: Some(ServiceDelete::Action(&INSTANCE)),
+            delete_options: Some(options_of_instance),
+            ..DeleteFacts::ORDINARY
+        },
+        drift: DriftFacts { changed_by_aws: &["AllocatedStorage", "EngineVersion"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::DBParameterGroup",
-        naming: Naming::LowerCase("DBParameterGroupName", 255),
+        names: NameFacts { naming: Naming::LowerCase("DBParameterGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::DBProxyTargetGroup",
-        // Its read and its delete lack the name of the proxy (cloudformation-coverage-roadmap issue 2132).
-        needs_template: true,
-        service_delete: Some(ServiceDelete::Action(&PROXY_TARGETS)),
-        deleted_identifiers: Some(proxy_targets),
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&PROXY_TARGETS)),
+            deleted_identifiers: Some(proxy_targets),
+            ..DeleteFacts::ORDINARY
+        },
+        cloudformation: CloudFormationFacts {
+            // Its read and its delete lack the name of the proxy (cloudformation-coverage-roadmap issue 2132).
+            needs_template: true,
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::DBSubnetGroup",
-        naming: Naming::LowerCase("DBSubnetGroupName", 255),
+        names: NameFacts { naming: Naming::LowerCase("DBSubnetGroupName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::EventSubscription",
-        naming: Naming::LowerCase("SubscriptionName", 255),
+        names: NameFacts { naming: Naming::LowerCase("SubscriptionName", 255), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::GlobalCluster",
-        naming: Naming::LowerCase("GlobalClusterIdentifier", 63),
+        names: NameFacts { naming: Naming::LowerCase("GlobalClusterIdentifier", 63), ..NameFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::RDS::OptionGroup",
-        naming: Naming::LowerCase("OptionGroupName", 255),
-        filled_by_aws: &["OptionConfigurations"],
+        names: NameFacts { naming: Naming::LowerCase("OptionGroupName", 255), ..NameFacts::ORDINARY },
+        drift: DriftFacts { filled_by_aws: &["OptionConfigurations"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
 ];

@@ -3,60 +3,120 @@
 use serde_json::Value;
 
 use crate::arn::Arn;
-use crate::resource_types::{Naming, ORDINARY, ToolId, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, CloudFormationFacts, IdentityFacts, MigrationFacts, NameFacts, Naming, ORDINARY,
+    RequestFacts, TimingFacts, ToolId, TypeFacts, UpdateFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CertificateManager::Certificate",
-        // Load balancers and domains use it for a while after their deletes (aws-cdk issue 4179).
-        is_freed_late: true,
+        timing: TimingFacts {
+            // Load balancers and domains use it for a while after their deletes (aws-cdk issue 4179).
+            is_freed_late: true,
+            ..TimingFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::DirectoryService::SimpleAD",
-        attribute_aliases: &[("Id", "DirectoryId")],
+        attributes: AttributeFacts {
+            attribute_aliases: &[("Id", "DirectoryId")],
+            ..AttributeFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::GuardDuty::Filter", reference: Some("Name"), ..ORDINARY },
-    TypeFacts { name: "AWS::GuardDuty::IPSet", reference: Some("Id"), ..ORDINARY },
-    TypeFacts { name: "AWS::GuardDuty::Master", reference: Some("MasterId"), ..ORDINARY },
-    TypeFacts { name: "AWS::GuardDuty::Member", reference: Some("MemberId"), ..ORDINARY },
-    TypeFacts { name: "AWS::GuardDuty::PublishingDestination", reference: Some("Id"), ..ORDINARY },
-    TypeFacts { name: "AWS::GuardDuty::ThreatIntelSet", reference: Some("Id"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::GuardDuty::Filter",
+        attributes: AttributeFacts { reference: Some("Name"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::GuardDuty::IPSet",
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::GuardDuty::Master",
+        attributes: AttributeFacts { reference: Some("MasterId"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::GuardDuty::Member",
+        attributes: AttributeFacts { reference: Some("MemberId"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::GuardDuty::PublishingDestination",
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::GuardDuty::ThreatIntelSet",
+        attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::IdentityStore::User",
-        // The name is that of a person.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The name is that of a person.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::KMS::Alias", is_attachment: true, ..ORDINARY },
-    TypeFacts { name: "AWS::KMS::Key", typical_seconds: 15, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::KMS::Alias",
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::KMS::Key",
+        timing: TimingFacts { typical_seconds: 15, ..TimingFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::SecretsManager::RotationSchedule",
-        needed_macro: Some(("HostedRotationLambda", "AWS::SecretsManager-")),
+        cloudformation: CloudFormationFacts {
+            needed_macro: Some(("HostedRotationLambda", "AWS::SecretsManager-")),
+            ..CloudFormationFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::SecretsManager::Secret",
-        // An ending of `-` and six characters would be mistaken for the random part of the ARN. The hash in
-        // our names has ten.
-        naming: Naming::AnyCase("Name", 512),
-        // AWS would generate another password, or take back one that was rotated since (AWS CloudFormation
-        // Template Reference, `AWS::SecretsManager::Secret`).
-        carried_out_again: &["GenerateSecretString", "SecretString"],
-        generator: Some("GenerateSecretString"),
+        names: NameFacts {
+            // An ending of `-` and six characters would be mistaken for the random part of the ARN. The hash in
+            // our names has ten.
+            naming: Naming::AnyCase("Name", 512),
+            ..NameFacts::ORDINARY
+        },
+        request: RequestFacts {
+            // AWS would generate another password, or take back one that was rotated since (AWS CloudFormation
+            // Template Reference, `AWS::SecretsManager::Secret`).
+            carried_out_again: &["GenerateSecretString", "SecretString"],
+            ..RequestFacts::ORDINARY
+        },
+        update: UpdateFacts { generator: Some("GenerateSecretString"), ..UpdateFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::WAFv2::LoggingConfiguration",
-        correct_names: Some(capitalize_field_names),
+        request: RequestFacts { correct_names: Some(capitalize_field_names), ..RequestFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::WAFv2::RuleGroup", correct_names: Some(capitalize_field_names), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::WAFv2::RuleGroup",
+        request: RequestFacts { correct_names: Some(capitalize_field_names), ..RequestFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::WAFv2::WebACL",
-        correct_names: Some(capitalize_field_names),
-        tool_id: Some(ToolId::Whole(web_acl_identifier)),
+        request: RequestFacts { correct_names: Some(capitalize_field_names), ..RequestFacts::ORDINARY },
+        migration: MigrationFacts {
+            tool_id: Some(ToolId::Whole(web_acl_identifier)),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

@@ -1,63 +1,99 @@
 //! What is special about the types of S3, of file systems and of backups.
 
 use crate::resource_types::Service;
-use crate::resource_types::{DeleteAction, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts};
+use crate::resource_types::{
+    AttributeFacts, DeleteAction, DeleteFacts, DriftFacts, IdentifierFacts, IdentityFacts, MigrationFacts,
+    NameFacts, Naming, ORDINARY, Properties, ServiceDelete, TimingFacts, ToolId, TypeFacts,
+};
 
 pub(crate) const TYPES: &[TypeFacts] = &[
-    TypeFacts { name: "AWS::Backup::BackupPlan", versions: &["VersionId"], ..ORDINARY },
     TypeFacts {
-        name: "AWS::FSx::FileSystem",
-        service_delete: Some(ServiceDelete::Action(&DeleteAction {
-            service: Service::Fsx,
-            action: "DeleteFileSystem",
-            identifier: &["FileSystemId"],
-            snapshot: None,
-            no_snapshot: None,
-            describe: Some(["DescribeFileSystems", "FileSystemIds", "/FileSystems/0/Lifecycle"]),
-        })),
-        // Only the virtual machines in an ONTAP file system have names (cloudformation-coverage-roadmap issue
-        // 1989).
-        conditional_attributes: &[
-            ("DNSName", Some(("FileSystemType", &["LUSTRE", "OPENZFS", "WINDOWS"]))),
-            ("LustreMountName", Some(("FileSystemType", &["LUSTRE"]))),
-            ("RootVolumeId", Some(("FileSystemType", &["OPENZFS"]))),
-        ],
+        name: "AWS::Backup::BackupPlan",
+        attributes: AttributeFacts { versions: &["VersionId"], ..AttributeFacts::ORDINARY },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::S3::AccessPoint", naming: Naming::LowerCase("Name", 50), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::FSx::FileSystem",
+        attributes: AttributeFacts {
+            // Only the virtual machines in an ONTAP file system have names (cloudformation-coverage-roadmap issue
+            // 1989).
+            conditional_attributes: &[
+                ("DNSName", Some(("FileSystemType", &["LUSTRE", "OPENZFS", "WINDOWS"]))),
+                ("LustreMountName", Some(("FileSystemType", &["LUSTRE"]))),
+                ("RootVolumeId", Some(("FileSystemType", &["OPENZFS"]))),
+            ],
+            ..AttributeFacts::ORDINARY
+        },
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DeleteAction {
+                service: Service::Fsx,
+                action: "DeleteFileSystem",
+                identifier: &["FileSystemId"],
+                snapshot: None,
+                no_snapshot: None,
+                describe: Some(["DescribeFileSystems", "FileSystemIds", "/FileSystems/0/Lifecycle"]),
+            })),
+            ..DeleteFacts::ORDINARY
+        },
+        ..ORDINARY
+    },
+    TypeFacts {
+        name: "AWS::S3::AccessPoint",
+        names: NameFacts { naming: Naming::LowerCase("Name", 50), ..NameFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::S3::Bucket",
-        naming: Naming::LowerCase("BucketName", 63),
-        named_otherwise_by: &["BucketNamePrefix", "BucketNamespace"],
-        reserved_prefixes: &["xn-", "sthree-", "amzn-s3-demo-"],
-        always_returned: Properties::All,
+        names: NameFacts {
+            naming: Naming::LowerCase("BucketName", 63),
+            named_otherwise_by: &["BucketNamePrefix", "BucketNamespace"],
+            reserved_prefixes: &["xn-", "sthree-", "amzn-s3-demo-"],
+            ..NameFacts::ORDINARY
+        },
+        drift: DriftFacts { always_returned: Properties::All, ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::S3::BucketPolicy",
-        identifier_of_properties: Some(|policy| policy["Bucket"].as_str().map(str::to_owned)),
-        is_attachment: true,
-        only_stores_names: true,
+        identity: IdentityFacts { is_attachment: true, ..IdentityFacts::ORDINARY },
+        identifier: IdentifierFacts {
+            identifier_of_properties: Some(|policy| policy["Bucket"].as_str().map(str::to_owned)),
+            ..IdentifierFacts::ORDINARY
+        },
+        timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::S3Express::AccessPoint",
-        // The name contains the availability zone.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The name contains the availability zone.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::S3Express::DirectoryBucket",
-        // The name contains the availability zone.
-        naming: Naming::Never,
+        names: NameFacts {
+            // The name contains the availability zone.
+            naming: Naming::Never,
+            ..NameFacts::ORDINARY
+        },
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::S3Tables::Namespace", reference: Some("Namespace"), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::S3Tables::Namespace",
+        attributes: AttributeFacts { reference: Some("Namespace"), ..AttributeFacts::ORDINARY },
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::S3Tables::Table",
-        reference: Some("TableName"),
-        // The command line tool has identifiers of parents.
-        tool_id: Some(ToolId::Unrelated),
+        attributes: AttributeFacts { reference: Some("TableName"), ..AttributeFacts::ORDINARY },
+        migration: MigrationFacts {
+            // The command line tool has identifiers of parents.
+            tool_id: Some(ToolId::Unrelated),
+            ..MigrationFacts::ORDINARY
+        },
         ..ORDINARY
     },
 ];

@@ -150,7 +150,7 @@ impl Mover {
     /// Whether this is a rollback, and the type a setting that cannot exist twice. A deploy may have deleted one in a stack and
     /// created it in a later one, and on the way back the create would come first.
     fn returns_by_itself(&self, type_name: &ResourceType) -> bool {
-        let is_setting = facts(type_name).is_attachment
+        let is_setting = facts(type_name).identity.is_attachment
             || schema::is_expanded(type_name)
             || has_existence_check(type_name);
         is_setting

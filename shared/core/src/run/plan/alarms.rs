@@ -41,7 +41,7 @@ impl RunPlan<'_> {
 /// Returns a warning if a step deletes an alarm that the stacks go on watching.
 fn lost_trigger(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
     let is_deleted = matches!(step.operation, Operation::Delete | Operation::Replace) && !step.retains();
-    if !facts(&step.type_name).is_alarm || !is_deleted {
+    if !facts(&step.type_name).plan.is_alarm || !is_deleted {
         return None;
     }
     let name = step.identifier.as_ref()?;

@@ -72,7 +72,7 @@ impl StackPlan {
 
     /// Whether the plan deletes what an SSM parameter of the stack has named, or what an earlier deploy may have kept for others.
     pub(super) fn may_strand_dependents(&self) -> bool {
-        let is_parameter = |step: &&Step| facts(&step.type_name).parameter_name.is_some();
+        let is_parameter = |step: &&Step| facts(&step.type_name).plan.parameter_name.is_some();
         let parameters = self.plan().steps().filter(is_parameter).filter_map(|step| step.before.as_ref());
         let exports = self.plan().steps().flat_map(regional_exports::published).map(|(_, value)| value);
         let values: Value =

@@ -139,7 +139,7 @@ fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
             .hint("give the resource another `Name` in the app, which replaces it"));
     }
     // The old one would be deleted last, and take along what the new one stands for.
-    if facts(type_name).is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
+    if facts(type_name).identity.is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
         let why = format!("a new {type_name} may be the same physical resource as the old one");
         return Err(refusal(name, &why).hint("remove it from the app, deploy, and add it again"));
     }

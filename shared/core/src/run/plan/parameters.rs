@@ -98,7 +98,7 @@ impl RunPlan<'_> {
 }
 
 fn desired_name(step: &Step) -> Option<&str> {
-    step.desired[facts(&step.type_name).parameter_name?].as_str()
+    step.desired[facts(&step.type_name).plan.parameter_name?].as_str()
 }
 
 fn deleted_name(step: &Step) -> Option<&str> {
@@ -108,7 +108,7 @@ fn deleted_name(step: &Step) -> Option<&str> {
         Operation::Replace => step.phase == Phase::Apply && !step.retains(),
         _ => false,
     };
-    if deletes { before.properties()[facts(before.type_name()).parameter_name?].as_str() } else { None }
+    if deletes { before.properties()[facts(before.type_name()).plan.parameter_name?].as_str() } else { None }
 }
 
 /// Returns the name of the parameter that a step creates or changes, with its new value if that is certain.

@@ -206,8 +206,8 @@ fn has_used(step: &Step, store: &ResourceState) -> bool {
 /// Whether a resource is told of a store in order to work with its data. Policies and alarms also name stores that nobody uses.
 fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> bool {
     let facts = facts(type_name);
-    let only_accompanies = facts.is_attachment
-        || facts.is_alarm
+    let only_accompanies = facts.identity.is_attachment
+        || facts.plan.is_alarm
         || is_of_iam(type_name)
         || schema::is_expanded(type_name)
         || companion(type_name).is_some();

@@ -304,7 +304,7 @@ impl<'p> Past<'p> {
         {
             let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
             let is_attachment = |stack: &&Returning| {
-                stack.earlier_type(id).is_some_and(|type_name| facts(type_name).is_attachment)
+                stack.earlier_type(id).is_some_and(|type_name| facts(type_name).identity.is_attachment)
             };
             if self.has_history(&to.stack, log)
                 && !restoration.retained.contains_key(id)

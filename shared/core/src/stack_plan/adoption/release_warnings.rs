@@ -41,7 +41,7 @@ fn can_be_released(step: &Step) -> bool {
         return true;
     }
 
-    let Some(unique_property) = facts(&step.type_name).coexists_without else { return false };
+    let Some(unique_property) = facts(&step.type_name).migration.coexists_without else { return false };
     step.desired.get(unique_property).is_none()
 }
 

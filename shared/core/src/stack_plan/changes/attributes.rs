@@ -90,7 +90,7 @@ impl Update {
             return Outlook::MayChange(if keeps_stream { self.of_inputs() } else { self.of_any_change() });
         }
 
-        let is_version = facts(type_name).versions.contains(&name);
+        let is_version = facts(type_name).attributes.versions.contains(&name);
         let is_changing_arn = self.changes_arn && text.starts_with("arn:");
         if schema::is_custom(type_name) || is_version || is_changing_arn {
             return Outlook::MayChange(self.of_any_change());
@@ -221,7 +221,7 @@ fn changes_arn(step: &Step) -> bool {
 
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.
 fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
-    if is_table_stream(type_name, attribute) || facts(type_name).versions.contains(&attribute) {
+    if is_table_stream(type_name, attribute) || facts(type_name).attributes.versions.contains(&attribute) {
         return false;
     }
     let Some(schema) = schema::lookup(type_name) else { return false };

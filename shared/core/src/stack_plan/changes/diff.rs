@@ -54,7 +54,7 @@ pub(crate) fn take_spelling(
     before: &mut Cow<'_, Value>,
     desired: impl FnOnce() -> Value,
 ) {
-    let Some(spelling) = facts(type_name).spelling else { return };
+    let Some(spelling) = facts(type_name).identity.spelling else { return };
     let name = spelling.property;
     let desired = desired();
     let [old, new] = [&before[name], &desired[name]]
@@ -183,7 +183,7 @@ fn is_sent_with_every_patch(schema: &TypeSchema, name: &str, desired: &Value) ->
         return false;
     }
 
-    let is_exempt = facts(&schema.type_name).not_sent_again.contains(&name);
+    let is_exempt = facts(&schema.type_name).request.not_sent_again.contains(&name);
     !is_exempt && is_harmless_to_repeat(schema, name)
 }
 
@@ -227,7 +227,8 @@ fn is_left_behind(schema: &TypeSchema, path: &PropertyPath, desired: &Value) -> 
     }
 
     // Each form of a definition replaces the others.
-    let is_definition = facts(type_name).definition.is_some_and(|(prefix, _)| property.starts_with(prefix));
+    let is_definition =
+        facts(type_name).request.definition.is_some_and(|(prefix, _)| property.starts_with(prefix));
     if is_definition || is_instruction(type_name, property) {
         return false;
     }
@@ -257,7 +258,7 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
 
 /// Sends a definition in the form that the template has, instead of the text in the model of AWS.
 fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
-    let Some((prefix, as_text)) = facts(type_name).definition else { return };
+    let Some((prefix, as_text)) = facts(type_name).request.definition else { return };
 
     let names: Vec<String> = operations.iter().filter_map(patched).collect();
     let changes_definition = names.iter().any(|name| name.starts_with(prefix));
@@ -318,7 +319,7 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
 
 /// The lists of a type to which other resources add items, such as the policies of a role. Cloud Control sets them as a whole.
 pub(crate) fn shared_lists(type_name: &ResourceType) -> &'static [&'static str] {
-    facts(type_name).shared_lists
+    facts(type_name).update.shared_lists
 }
 
 /// Whether a patch changes a list to which other resources may have added items.

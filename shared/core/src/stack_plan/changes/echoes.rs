@@ -12,12 +12,12 @@ use crate::value::MASK;
 
 /// Whether a patch for this type depends on the model that AWS has.
 pub(crate) fn has_refused_echoes(type_name: &ResourceType) -> bool {
-    facts(type_name).drop_refused_echoes.is_some()
+    facts(type_name).request.drop_refused_echoes.is_some()
 }
 
 /// Extends a patch, so that the `live` model loses the values that an update must not repeat.
 pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
-    let Some(drop_echoes) = facts(type_name).drop_refused_echoes else { return };
+    let Some(drop_echoes) = facts(type_name).request.drop_refused_echoes else { return };
     let sent = services::patched(live, &json!(patch));
     let mut accepted = sent.clone();
     drop_echoes(&mut accepted, desired);

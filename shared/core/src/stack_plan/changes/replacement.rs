@@ -64,7 +64,7 @@ impl PropertyChange<'_> {
 
         let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
-        let certain = facts(&schema.type_name).replaced_because.and_then(|find| find(before, desired));
+        let certain = facts(&schema.type_name).update.replaced_because.and_then(|find| find(before, desired));
         because.extend(certain.map(str::to_owned));
 
         if !because.is_empty() {
@@ -189,7 +189,7 @@ pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Valu
 
 /// Whether a resource gets another parent, as when a service moves to another cluster. Its name is unique only within the parent.
 fn changes_parent(schema: &TypeSchema, before: &Value, desired: &Value) -> bool {
-    let known_parents = facts(&schema.type_name).name_scope;
+    let known_parents = facts(&schema.type_name).identity.name_scope;
     if known_parents.iter().any(|name| PropertyPath::new([*name]).differs(before, desired)) {
         return true;
     }
@@ -261,7 +261,7 @@ mod tests {
         for schema in deleted_first {
             let facts = facts(&schema.type_name);
             assert!(
-                facts.also_create_only.is_empty() && facts.replaced_because.is_none(),
+                facts.update.also_create_only.is_empty() && facts.update.replaced_because.is_none(),
                 "{}",
                 schema.type_name
             );

@@ -16,7 +16,8 @@ use crate::value::Node;
 pub(crate) fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Value>) {
     let Node::Map(properties) = desired else { return };
     let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
-    let is_sent_apart = |name: &String| facts(&schema.type_name).not_sent_again.contains(&name.as_str());
+    let is_sent_apart =
+        |name: &String| facts(&schema.type_name).request.not_sent_again.contains(&name.as_str());
     // New code alone leaves the settings of a function as they are.
     if patched.iter().all(is_sent_apart) {
         return;
@@ -39,7 +40,7 @@ pub(crate) fn changed_generator(
     before: &Value,
     desired: &Value,
 ) -> Option<&'static str> {
-    let name = facts(type_name).generator?;
+    let name = facts(type_name).update.generator?;
     (!schema::loosely_equal(&before[name], desired.get(name)?)).then_some(name)
 }
 
@@ -47,7 +48,7 @@ pub(crate) fn changed_generator(
 pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
     const NAME: &str = "SecretString";
 
-    let is_secret = step.operation == Operation::Update && facts(&step.type_name).generator.is_some();
+    let is_secret = step.operation == Operation::Update && facts(&step.type_name).update.generator.is_some();
     let before = step.before.as_ref().filter(|_| is_secret)?;
     let undecided = undecided_pointers(before.properties(), &step.desired);
     let earlier = assume_same(before.properties(), &step.desired, &undecided);

@@ -58,7 +58,7 @@ impl Route {
 /// Whether resources of a type may be imported into a temporary stack. A secret may not, because CloudFormation would store its
 /// value with the template.
 pub(crate) fn may_be_imported(type_name: &ResourceType) -> bool {
-    facts(type_name).generator.is_none()
+    facts(type_name).update.generator.is_none()
 }
 
 fn has_reliable_patches(type_name: &ResourceType) -> bool {

@@ -49,6 +49,6 @@ fn has_separate_rule(group: &Step, applies: &[Step], record: &Record) -> bool {
 
     recorded.chain(planned).any(|(type_name, rule)| {
         let is_of_group = group.identifier.as_ref().is_some_and(|id| rule["GroupId"] == id.as_str());
-        is_of_group && matches!(facts(type_name).grant, Some(Grant::Egress))
+        is_of_group && matches!(facts(type_name).plan.grant, Some(Grant::Egress))
     })
 }

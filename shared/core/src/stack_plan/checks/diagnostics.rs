@@ -119,7 +119,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
 /// Whether a step creates a resource, and fails if one of the same name exists.
 fn needs_free_name(step: &Step) -> bool {
     let creates = matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none();
-    creates && step.provisioner.refuses_duplicates() && !facts(&step.type_name).is_attachment
+    creates && step.provisioner.refuses_duplicates() && !facts(&step.type_name).identity.is_attachment
 }
 
 /// Returns the name that the template gives a resource, if that is new and can be looked up before the deploy.
@@ -144,8 +144,8 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
     }
 
     let facts = facts(&step.type_name);
-    let has_parent = facts.name_scope.iter().any(|scope| !step.desired[scope].is_null());
-    let identifier = match facts.identifier_of_name {
+    let has_parent = facts.identity.name_scope.iter().any(|scope| !step.desired[scope].is_null());
+    let identifier = match facts.identifier.identifier_of_name {
         Some(_) if has_parent => return None,
         Some(identifier_of_name) => identifier_of_name(account, region, &name),
         None => schema::identifier(&schema, &step.desired)?,

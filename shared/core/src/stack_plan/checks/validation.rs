@@ -69,7 +69,7 @@ pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()
 /// Refuses a resource that cdkd splits into parts, if CloudFormation would. No service ever sees it as a whole, so nobody else
 /// would notice a property that belongs to no part, or that there is no part at all.
 pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<()> {
-    let Some(expansion) = facts(type_name).expansion else { return Ok(()) };
+    let Some(expansion) = facts(type_name).identity.expansion else { return Ok(()) };
     let error = |mistake: Mistake| match mistake {
         Mistake::Missing { path } => {
             Error::new(Code::InvalidTemplate, format!("{type_name} needs the property `{path}`"))

@@ -99,8 +99,8 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
         }
 
         // Where AWS fills in values, those of the template were compared above.
-        let is_by_aws =
-            facts.changed_by_aws.contains(&place.top()) || facts.filled_by_aws.contains(&place.top());
+        let is_by_aws = facts.drift.changed_by_aws.contains(&place.top())
+            || facts.drift.filled_by_aws.contains(&place.top());
         if !is_by_aws && is_set(&comparable, &place.path) {
             differences.deployed.push(change);
         } else {
@@ -131,14 +131,14 @@ impl Differences {
         let property = place.top();
 
         let is_added = difference.before.is_none();
-        if is_added && facts.filled_by_aws.contains(&property) {
+        if is_added && facts.drift.filled_by_aws.contains(&property) {
             return;
         }
 
         // Others add whole items to a list. A change inside an item of the template is drift.
         let is_added_item = is_added && place.path.len() == 2;
         let is_item_of_others = is_added_item && may_get_unknown_items(schema, property);
-        if is_item_of_others || facts.changed_by_aws.contains(&property) {
+        if is_item_of_others || facts.drift.changed_by_aws.contains(&property) {
             self.others.push(difference);
         } else {
             self.deployed.push(difference);
@@ -155,7 +155,7 @@ impl Differences {
 /// Whether AWS adds items to a list, or other resources do that cdkd cannot match with their items.
 fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
     let type_name = &schema.type_name;
-    if facts(type_name).extended_by_aws.contains(&list) {
+    if facts(type_name).drift.extended_by_aws.contains(&list) {
         return true;
     }
     shared_lists(type_name).contains(&list) && !is_list_of_resources(type_name, list)
@@ -328,7 +328,7 @@ impl Comparison<'_> {
 
         let mut place = place.clone();
         let is_text =
-            (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).adds_to_documents;
+            (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).drift.adds_to_documents;
         place.in_document |= is_text || !place.path.is_empty() && is_policy(before);
 
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
@@ -381,7 +381,7 @@ impl Comparison<'_> {
     /// Looks up a member of an object. Some services return its name in another case.
     fn member<'m>(&self, members: &'m Map<String, Value>, name: &str) -> Option<&'m Value> {
         let exact = members.get(name);
-        if exact.is_some() || !facts(&self.schema.type_name).changes_case_of_names {
+        if exact.is_some() || !facts(&self.schema.type_name).drift.changes_case_of_names {
             return exact;
         }
 
@@ -392,7 +392,7 @@ impl Comparison<'_> {
     /// Whether a property has lost its value, instead of being one that AWS does not return.
     fn is_gone(&self, place: &PropertyLocation, name: &str, value: &Value) -> bool {
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
-        place.path.is_empty() && !is_off && facts(&self.schema.type_name).always_returned.contains(name)
+        place.path.is_empty() && !is_off && facts(&self.schema.type_name).drift.always_returned.contains(name)
     }
 
     /// Compares lists without regard to their order.

@@ -22,7 +22,7 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
             continue;
         }
 
-        let is_never_compared = facts(&schema.type_name).not_sent_again.contains(&name.as_str());
+        let is_never_compared = facts(&schema.type_name).request.not_sent_again.contains(&name.as_str());
         let is_write_only =
             schema.write_only.iter().any(|path| path.top() == name && path.first(wanted).is_some());
         let is_unseen = !is_write_only && escapes_comparison(value, found.get(name));

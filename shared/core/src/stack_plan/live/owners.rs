@@ -33,7 +33,7 @@ pub fn listed_in(record: &Record) -> Vec<Resource> {
 
 /// Removes the items that other resources have added from what AWS has for a resource. Those are compared on their own.
 pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
-    for listed in facts(&resource.type_name).listed_resources {
+    for listed in facts(&resource.type_name).drift.listed_resources {
         let Some(items) = found.get_mut(listed.list).and_then(Value::as_array_mut) else { continue };
         let others: Vec<Value> =
             item_resources(resource, listed, all).map(|other| item_of(listed, other)).collect();
@@ -48,7 +48,7 @@ pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Re
 pub fn with_lists_of_others(resource: &Resource, all: &[Resource]) -> Resource {
     let mut completed = resource.clone();
 
-    for listed in facts(&resource.type_name).listed_resources {
+    for listed in facts(&resource.type_name).drift.listed_resources {
         let is_filled_by_others = item_resources(resource, listed, all).next().is_some();
         if is_filled_by_others && let Some(properties) = completed.deployed.as_object_mut() {
             properties.entry(listed.list).or_insert(Value::Array(Vec::new()));
@@ -78,14 +78,14 @@ pub fn concern_lists(type_name: &ResourceType, differences: &[Difference]) -> bo
 
 /// Whether every item of a list that its resource does not declare is another resource, unless it was added by hand.
 pub fn is_list_of_resources(type_name: &ResourceType, property: &str) -> bool {
-    facts(type_name).listed_resources.iter().any(|listed| listed.list == property)
+    facts(type_name).drift.listed_resources.iter().any(|listed| listed.list == property)
 }
 
 /// Puts the items on record that were added by hand to lists which have drifted, so that the next deploy removes exactly these.
 /// `observed` is what AWS has without the items of other resources.
 pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[Difference]) {
     let mut properties = state.properties().clone();
-    for listed in facts(state.type_name()).listed_resources {
+    for listed in facts(state.type_name()).drift.listed_resources {
         let has_drifted = changed_properties(differences).any(|name| name == listed.list);
         if !has_drifted {
             continue;
@@ -148,7 +148,7 @@ pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState
 }
 
 fn accepted_lists(state: &ResourceState) -> impl Iterator<Item = &'static ListedResources> {
-    let lists = facts(state.type_name()).listed_resources.iter();
+    let lists = facts(state.type_name()).drift.listed_resources.iter();
     lists.filter(|listed| state.changed_by_hand().any(|name| name == listed.list))
 }
 
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_rule_with_a_secret_is_not_taken_for_one_that_was_added_by_hand() {
-        let rules = &facts("AWS::EC2::SecurityGroup").listed_resources[0];
+        let rules = &facts("AWS::EC2::SecurityGroup").drift.listed_resources[0];
         let rule = |port: u32, addresses: &str| json!({ "IpProtocol": "tcp", "FromPort": port, "CidrIp": addresses });
 
         assert!(is_same_item(rules, &rule(80, MASK), &rule(80, "10.0.0.0/8")));

@@ -201,8 +201,8 @@ impl<'a> LiveModel<'a> {
         let facts = facts(type_name);
         let is_shared = self.is_tags(name)
             || shared_lists(type_name).contains(&name)
-            || facts.extended_by_aws.contains(&name)
-            || facts.filled_by_aws.contains(&name);
+            || facts.drift.extended_by_aws.contains(&name)
+            || facts.drift.filled_by_aws.contains(&name);
         is_shared && !removed_by_import(type_name).contains(&name)
     }
 

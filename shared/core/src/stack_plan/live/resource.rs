@@ -119,7 +119,7 @@ pub fn of_state(address: &ResourceAddress, state: &ResourceState) -> Result<Vec<
     // CDK gives most permissions and traffic rules through other resources, so the lists of an identity or a
     // group are often not set.
     if let Some(properties) = properties.as_object_mut() {
-        for list in facts(type_name).empty_by_default {
+        for list in facts(type_name).drift.empty_by_default {
             properties.entry(*list).or_insert(Value::Array(Vec::new()));
         }
     }

@@ -104,7 +104,7 @@ fn removed_holders(plan: &Plan, operation: Operation) -> impl Iterator<Item = &S
 
 /// Policies, attachments and custom resources may have the physical id of a holder, and must not be taken for it.
 fn can_be_holder(type_name: &ResourceType) -> bool {
-    !is_policy(type_name) && !facts(type_name).is_attachment && !is_custom(type_name)
+    !is_policy(type_name) && !facts(type_name).identity.is_attachment && !is_custom(type_name)
 }
 
 /// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.

@@ -349,7 +349,7 @@ impl<'v> Models<'v> {
     /// Compares the rules of security groups, and the resources that stand for a statement.
     fn of_type(&self) -> Vec<Widening<'v>> {
         let Self { before, after, .. } = *self;
-        match facts(self.type_name).grant {
+        match facts(self.type_name).plan.grant {
             Some(Grant::Rules) => {
                 let mut found = added_rules(
                     RightChange::LetIn,

@@ -22,11 +22,11 @@ impl DeleteWithTemplate {
         let properties = state.properties();
 
         let is_set = |name: &str| properties[name].as_str().is_some_and(|value| !value.is_empty());
-        if !takes_snapshot && facts.deleted_by_handler_with.is_some_and(is_set) {
+        if !takes_snapshot && facts.delete.deleted_by_handler_with.is_some_and(is_set) {
             return Some(Self { options: vec![DELETION_POLICY.to_owned()] });
         }
         // The service of such a type gets the options that differ from its defaults.
-        if facts.delete_options.is_some() {
+        if facts.delete.delete_options.is_some() {
             return None;
         }
 

@@ -175,6 +175,7 @@ pub(crate) fn deletion_policy(
     };
     let policy = given.unwrap_or_else(default);
     let has_none = facts(type_name)
+        .delete
         .no_snapshot_with
         .iter()
         .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));

@@ -9,13 +9,16 @@ use crate::{json, schema};
 
 /// Whether a patch sets a property that AWS never lowers.
 pub(crate) fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
-    patch.iter().filter_map(schema::patched).any(|name| facts(type_name).only_grows.contains(&name.as_str()))
+    patch
+        .iter()
+        .filter_map(schema::patched)
+        .any(|name| facts(type_name).update.only_grows.contains(&name.as_str()))
 }
 
 /// Returns the property that an operation of a patch would lower, although AWS refuses that.
 pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value) -> Option<String> {
-    let name =
-        schema::patched(operation).filter(|name| facts(type_name).only_grows.contains(&name.as_str()))?;
+    let name = schema::patched(operation)
+        .filter(|name| facts(type_name).update.only_grows.contains(&name.as_str()))?;
 
     let first_difference =
         numbers(&operation["value"]).into_iter().zip(numbers(&live[&name])).find(|(new, old)| new != old);

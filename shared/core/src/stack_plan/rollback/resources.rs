@@ -111,7 +111,8 @@ impl<'e> Earlier<'e> {
         if schema::is_expanded(self.state().type_name()) {
             return is_known_and_retained;
         }
-        self.can_be_read() && (is_known_and_retained || !facts(self.state().type_name()).is_attachment)
+        self.can_be_read()
+            && (is_known_and_retained || !facts(self.state().type_name()).identity.is_attachment)
     }
 
     /// Whether the rollback may go on without the resource if that no longer fits: the app does not need its data, and it stays in AWS.

@@ -318,12 +318,12 @@ fn naming_properties(step: &Step) -> BTreeSet<String> {
         (None, _) if schema.is_create_only(&PropertyPath::new(["Name"])) => ("Name", &schema.create_only),
         (None, _) => return BTreeSet::new(),
     };
-    if facts.is_attachment || step.desired[name].is_null() {
+    if facts.identity.is_attachment || step.desired[name].is_null() {
         return BTreeSet::new();
     }
 
     let parents = parents.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
-    parents.chain(facts.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
+    parents.chain(facts.identity.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
 }
 
 /// Returns those of the retained resources which have one of the names, and fit. The latest come last.

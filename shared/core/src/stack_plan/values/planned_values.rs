@@ -155,7 +155,9 @@ impl Resources for PlannedResources<'_> {
 
         let type_name = state.type_name();
         let in_place = match self.updates.borrow().get(address) {
-            Some(update) if facts(type_name).versions.contains(&"Ref") => Some(update.of_any_change()),
+            Some(update) if facts(type_name).attributes.versions.contains(&"Ref") => {
+                Some(update.of_any_change())
+            }
             // An update may give a policy another name.
             Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),
             _ => None,
@@ -227,7 +229,7 @@ impl Imports for PlannedImports<'_> {
 /// Whether a resource has to be read after an update, because its handler may return the old version.
 pub(crate) fn has_to_be_read(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
-    !facts.update_returns_version && !facts.versions.is_empty()
+    !facts.attributes.update_returns_version && !facts.attributes.versions.is_empty()
 }
 
 /// Whether an update may give a resource an attribute that it lacks. A table may get a stream, the handler of a custom resource

@@ -59,7 +59,7 @@ pub(crate) fn reference(state: &ResourceState) -> Node {
     }
     // `Ref` is as secret as the attribute that it returns.
     if let Some(name) =
-        facts(type_name).reference.filter(|name| schema::minted_secrets(type_name).contains(name))
+        facts(type_name).attributes.reference.filter(|name| schema::minted_secrets(type_name).contains(name))
         && let Ok(secret) = attribute(ResourceAddress::detached(), state, name)
     {
         return secret;
@@ -85,7 +85,7 @@ fn model_for_reference(state: &ResourceState) -> Value {
 
     // For some types, `Ref` depends on whether the template sets a property. A value that only AWS has returned must not count.
     let mut model = state.model();
-    if let Some((name, _)) = facts(type_name).reference_without
+    if let Some((name, _)) = facts(type_name).attributes.reference_without
         && state.properties().get(name).is_none()
         && let Some(members) = model.as_object_mut()
     {

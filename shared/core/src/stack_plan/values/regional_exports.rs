@@ -11,7 +11,7 @@ use crate::state::Record;
 
 /// Returns the names and values that the resource of a step has published so far.
 pub fn published(step: &Step) -> impl Iterator<Item = (&String, &Value)> {
-    let exports = step.before.as_ref().zip(facts(&step.type_name).regional_exports);
+    let exports = step.before.as_ref().zip(facts(&step.type_name).update.regional_exports);
     exports
         .and_then(|(state, pointer)| state.properties().pointer(pointer)?.as_object())
         .into_iter()
@@ -29,8 +29,10 @@ struct KeptExport<'p> {
 fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
     let mut kept = Vec::new();
     for writer in &plan.applies {
-        let exports =
-            facts(&writer.type_name).regional_exports.and_then(|pointer| writer.desired.pointer(pointer));
+        let exports = facts(&writer.type_name)
+            .update
+            .regional_exports
+            .and_then(|pointer| writer.desired.pointer(pointer));
         let Some(exports) = exports else { continue };
         for (name, value) in published(writer) {
             kept.extend(exports.get(name).map(|wanted| KeptExport { writer, name, value, wanted }));

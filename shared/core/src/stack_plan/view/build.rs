@@ -203,7 +203,9 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
             (changed_properties(step, before), permission_changes::changed_statements(before, &step.desired))
         }
         // The construct path of a security group rule does not say which port closes.
-        Operation::Delete if matches!(facts(&step.type_name).grant, Some(Grant::Ingress | Grant::Egress)) => {
+        Operation::Delete
+            if matches!(facts(&step.type_name).plan.grant, Some(Grant::Ingress | Grant::Egress)) =>
+        {
             (differences(before, &nothing), Vec::new())
         }
         _ => (Vec::new(), Vec::new()),

@@ -50,7 +50,7 @@ impl Identifiers {
         for (id, state) in record.resource_states() {
             let Some(path) = name_for_people(id, state, paths) else { continue };
             // A policy or a custom resource may be identified by the resource to which it belongs.
-            if facts(state.type_name()).is_attachment || schema::is_custom(state.type_name()) {
+            if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
                 continue;
             }
             for (identifier, attribute) in identifiers_of(state) {

@@ -29,7 +29,7 @@ impl KnownResources {
             .filter_map(|(id, state)| Some((state, name_for_people(id, state, paths)?)))
         {
             // A policy or a custom resource may be identified by the resource to which it belongs.
-            if facts(state.type_name()).is_attachment || schema::is_custom(state.type_name()) {
+            if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
                 continue;
             }
             for name in state.arn().into_iter().chain([state.id().as_str()]) {
@@ -78,7 +78,7 @@ pub(super) fn name_for_people<'n>(
 ) -> Option<&'n str> {
     match paths.get(id) {
         Some(path) => Some(path),
-        None => facts(state.type_name()).has_unreadable_id.then_some(id),
+        None => facts(state.type_name()).plan.has_unreadable_id.then_some(id),
     }
 }
 

@@ -124,7 +124,7 @@ impl Links {
             }
         }
         for (name, resource) in &template.resources {
-            let Some(property) = facts(&resource.type_name).parameter_name else { continue };
+            let Some(property) = facts(&resource.type_name).plan.parameter_name else { continue };
             let is_made = holds(resource.condition.as_deref(), conditions);
             let expression = if is_made { resource.properties.get(property) } else { None };
             self.parameters.extend(expression.and_then(|expression| text_of(name, expression)));

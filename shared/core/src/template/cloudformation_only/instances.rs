@@ -49,8 +49,8 @@ pub(super) fn prepare(resources: &mut IndexMap<LogicalId, Resource>, stack: &str
 fn is_known_to_instances(resource: &Resource) -> bool {
     let facts = facts(&resource.type_name);
     let is_configured = !configuration(resource).is_empty();
-    facts.may_wait_for_signals && (is_configured || waits_for_signals(resource))
-        || facts.has_user_data_of_group && is_configured
+    facts.cloudformation.may_wait_for_signals && (is_configured || waits_for_signals(resource))
+        || facts.cloudformation.has_user_data_of_group && is_configured
 }
 
 fn waits_for_signals(resource: &Resource) -> bool {
@@ -70,12 +70,15 @@ pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
 /// Returns for each launch template the group or the instance that uses it, if there is only one.
 fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, LogicalId> {
     let mut launchers = BTreeMap::new();
-    for (template, _) in
-        resources.iter().filter(|(_, resource)| facts(&resource.type_name).has_user_data_of_group)
+    for (template, _) in resources
+        .iter()
+        .filter(|(_, resource)| facts(&resource.type_name).cloudformation.has_user_data_of_group)
     {
         let uses_it = |resource: &Resource| {
             let facts = facts(&resource.type_name);
-            facts.may_wait_for_signals && facts.starts_instances && refers_to(&resource.properties, template)
+            facts.cloudformation.may_wait_for_signals
+                && facts.timing.starts_instances
+                && refers_to(&resource.properties, template)
         };
         let mut users = resources.iter().filter(|(_, resource)| uses_it(resource));
         if let (Some((user, _)), None) = (users.next(), users.next()) {

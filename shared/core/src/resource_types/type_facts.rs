@@ -1,0 +1,476 @@
+//! The facts that an entry of a type may have, grouped by the question that they answer. Each group has the values of an ordinary type.
+
+use serde_json::Value;
+
+use super::values::{
+    Conditional, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers, IntermediateState,
+    ListedResources, Naming, Properties, ServiceDelete, Suffix, ToleratedRefusal, ToolId, UnrecordedArn,
+    Warning,
+};
+use crate::name::{Account, Region};
+
+/// The facts about one type.
+#[derive(Debug)]
+pub struct TypeFacts {
+    pub name: &'static str,
+    pub identity: IdentityFacts,
+    pub names: NameFacts,
+    pub identifier: IdentifierFacts,
+    pub attributes: AttributeFacts,
+    pub plan: PlanFacts,
+    pub request: RequestFacts,
+    pub timing: TimingFacts,
+    pub update: UpdateFacts,
+    pub delete: DeleteFacts,
+    pub drift: DriftFacts,
+    pub cloudformation: CloudFormationFacts,
+    pub migration: MigrationFacts,
+}
+
+pub(super) const ORDINARY: TypeFacts = TypeFacts {
+    name: "",
+    identity: IdentityFacts::ORDINARY,
+    names: NameFacts::ORDINARY,
+    identifier: IdentifierFacts::ORDINARY,
+    attributes: AttributeFacts::ORDINARY,
+    plan: PlanFacts::ORDINARY,
+    request: RequestFacts::ORDINARY,
+    timing: TimingFacts::ORDINARY,
+    update: UpdateFacts::ORDINARY,
+    delete: DeleteFacts::ORDINARY,
+    drift: DriftFacts::ORDINARY,
+    cloudformation: CloudFormationFacts::ORDINARY,
+    migration: MigrationFacts::ORDINARY,
+};
+
+/// Which physical resource does a resource state stand for?
+#[derive(Debug)]
+pub struct IdentityFacts {
+    /// Another type whose resources are the same physical resources in AWS.
+    pub same_as: Option<&'static str>,
+    /// The properties that say which physical resource is meant, if the identifier does not.
+    pub identified_by: &'static [&'static str],
+    /// The properties that name a parent within which the name is unique, unless the identifier has them.
+    pub name_scope: &'static [&'static str],
+    /// A parent that the identifier lacks, and the one value of it in which Cloud Control finds resources (requirement P23).
+    pub scope_outside_identifier: Option<(&'static str, &'static str)>,
+    /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own.
+    /// Several resource states of a stack may stand for it.
+    pub is_attachment: bool,
+    pub embedded: Option<Embedded>,
+    /// A property that identifies the resource, and that AWS reads in several spellings.
+    pub spelling: Option<Spelling>,
+    /// How a resource is split into parts, if Cloud Control serves only these.
+    pub expansion: Option<&'static Expansion>,
+}
+
+impl IdentityFacts {
+    pub(super) const ORDINARY: Self = Self {
+        same_as: None,
+        identified_by: &[],
+        name_scope: &[],
+        scope_outside_identifier: None,
+        is_attachment: false,
+        embedded: None,
+        spelling: None,
+        expansion: None,
+    };
+}
+
+/// How does cdkd name a resource?
+#[derive(Debug)]
+pub struct NameFacts {
+    /// Where the rule for a generated name comes from.
+    pub naming: Naming,
+    /// An ending that the name needs if a certain property is true.
+    pub name_suffix: Option<Suffix>,
+    /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
+    pub named_otherwise_by: &'static [&'static str],
+    /// The beginnings of names that the service reserves, in lower case, from its API reference.
+    pub reserved_prefixes: &'static [&'static str],
+}
+
+impl NameFacts {
+    pub(super) const ORDINARY: Self =
+        Self { naming: Naming::BySchema, name_suffix: None, named_otherwise_by: &[], reserved_prefixes: &[] };
+}
+
+/// What is the identifier by which Cloud Control finds a resource?
+#[derive(Debug)]
+pub struct IdentifierFacts {
+    /// What the identifier has in the place of an empty part.
+    pub empty_identifier_part: &'static str,
+    /// The reverse of [`AttributeFacts::reference_of_identifier`].
+    pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
+    /// Returns the identifier of the resource with a name, if the identifier is an ARN or a URL.
+    pub identifier_of_name: Option<fn(&Account, &Region, &str) -> String>,
+    /// Returns the identifier from the properties alone. Old stacks have generated physical ids for such a type, which say nothing
+    /// (go-to-k/cdkd issue 356).
+    pub identifier_of_properties: Option<fn(&Value) -> Option<String>>,
+    /// Finds a part of the identifier that neither the template has nor the physical id as a whole.
+    pub missing_identifier_part: Option<IdentifierPart>,
+    /// The parts of the identifier that an update changes. The physical id on record stays, and the properties have them.
+    pub changing_identifier: &'static [&'static str],
+    /// If the identifier ends with a credential, the property that is its other part: see [`crate::schema::secret_identifier`].
+    pub parent_of_credential: Option<&'static str>,
+}
+
+impl IdentifierFacts {
+    pub(super) const ORDINARY: Self = Self {
+        empty_identifier_part: "",
+        identifier_of_reference: None,
+        identifier_of_name: None,
+        identifier_of_properties: None,
+        missing_identifier_part: None,
+        changing_identifier: &[],
+        parent_of_credential: None,
+    };
+}
+
+/// What do `Ref` and `Fn::GetAtt` return?
+#[derive(Debug)]
+pub struct AttributeFacts {
+    /// The property that `Ref` returns, if that is not the identifier and the table of types lacks it. It comes from the
+    /// section "Return values" of the type in the CloudFormation Template Reference.
+    pub reference: Option<&'static str>,
+    /// A property without which `Ref` returns another one, and that other one.
+    pub reference_without: Option<(&'static str, &'static str)>,
+    /// Computes what `Ref` returns from the identifier, if no property has it.
+    pub reference_of_identifier: Option<fn(&str) -> Option<String>>,
+    /// The attributes that have another name in `Fn::GetAtt` than in the schema, each with its path in the
+    /// schema.
+    pub attribute_aliases: &'static [(&'static str, &'static str)],
+    /// The secrets that AWS generates. They come from the read-only properties in the schema.
+    pub minted_secrets: &'static [&'static str],
+    /// The attributes that name a version of a resource, so that each update changes them. `Ref` stands for
+    /// what that function returns.
+    pub versions: &'static [&'static str],
+    /// Whether the handler of an update returns the new version. Others may return the old one.
+    pub update_returns_version: bool,
+    /// Attributes that the schema lacks or only knows as properties, although a resource has them in any case.
+    pub more_attributes: &'static [&'static str],
+    /// Attributes that a resource has only if a property has certain values.
+    pub conditional_attributes: &'static [Conditional],
+}
+
+impl AttributeFacts {
+    pub(super) const ORDINARY: Self = Self {
+        reference: None,
+        reference_without: None,
+        reference_of_identifier: None,
+        attribute_aliases: &[],
+        minted_secrets: &[],
+        versions: &[],
+        update_returns_version: false,
+        more_attributes: &[],
+        conditional_attributes: &[],
+    };
+}
+
+/// What does a plan make of a resource, and what does it show?
+#[derive(Debug)]
+pub struct PlanFacts {
+    /// Whether a resource with these properties is neither deployed nor recorded.
+    pub is_passed_over: Option<fn(&Value) -> bool>,
+    /// The reason that a warning gives for that. Without one, there is no warning.
+    pub passed_over_because: Option<&'static str>,
+    /// Warns of the desired properties of a resource.
+    pub warning: Option<Warning>,
+    /// How a resource gives rights other than by a policy.
+    pub grant: Option<Grant>,
+    /// Whether a deploy can watch it as a rollback trigger.
+    pub is_alarm: bool,
+    /// Whether a plan shows its logical id in the place of its physical id, if it has no construct path.
+    pub has_unreadable_id: bool,
+    /// The property with the name under which other stacks can read a resource from Parameter Store.
+    pub parameter_name: Option<&'static str>,
+    /// Whether a resource adds a type to the registry of the account.
+    pub changes_registry: bool,
+}
+
+impl PlanFacts {
+    pub(super) const ORDINARY: Self = Self {
+        is_passed_over: None,
+        passed_over_because: None,
+        warning: None,
+        grant: None,
+        is_alarm: false,
+        has_unreadable_id: false,
+        parameter_name: None,
+        changes_registry: false,
+    };
+}
+
+/// How do the properties of a request differ from those of the template?
+#[derive(Debug)]
+pub struct RequestFacts {
+    /// Whether each scalar in the properties becomes a text, although the schema does not say so.
+    pub gets_only_texts: bool,
+    /// The properties beside which a handler refuses tags.
+    pub no_tags_with: &'static [&'static str],
+    /// Corrects the names in the properties that CloudFormation accepts although the schema does not.
+    pub correct_names: Option<fn(&mut Value)>,
+    /// Takes the values out of a model that the service returns with a read and refuses in an update.
+    pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
+    /// Write-only properties that an update contains only if they have changed.
+    pub not_sent_again: &'static [&'static str],
+    /// Write-only properties that AWS carries out whenever it gets them.
+    pub carried_out_again: &'static [&'static str],
+    /// Whether an update needs even those write-only properties again that may replace the resource.
+    pub needs_write_only_again: bool,
+    /// For a definition that has several forms, how the names of their properties begin, and the property in
+    /// which the model of AWS has it as text.
+    pub definition: Option<(&'static str, &'static str)>,
+}
+
+impl RequestFacts {
+    pub(super) const ORDINARY: Self = Self {
+        gets_only_texts: false,
+        no_tags_with: &[],
+        correct_names: None,
+        drop_refused_echoes: None,
+        not_sent_again: &[],
+        carried_out_again: &[],
+        needs_write_only_again: false,
+        definition: None,
+    };
+}
+
+/// How long does a resource take, and what waits for it?
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
+pub struct TimingFacts {
+    /// About how long AWS needs for a create. For slow types it is the median from public logs of stack
+    /// events.
+    pub typical_seconds: u64,
+    /// Whether a resource only stores the name or the ARN of another one.
+    pub only_stores_names: bool,
+    /// Whether a resource passes requests on to the one that it names, from the moment of its update.
+    pub passes_on_requests: bool,
+    /// If others can use a resource before AWS has finished it, the types that can do so in addition to those
+    /// that only store names (requirement P30).
+    pub usable_early_by: Option<&'static [&'static str]>,
+    /// Whether a resource does its work while AWS still spreads it, so that a run does not wait for the end
+    /// of its create (requirement P31).
+    pub stabilizes_later: bool,
+    /// Whether a resource starts instances. One that starts before EC2 knows the role of its profile gets no credentials.
+    pub starts_instances: bool,
+    /// Whether AWS frees a resource only some time after the delete of what has used it, such as a function with its network
+    /// interfaces (requirement P27).
+    pub is_freed_late: bool,
+    /// For how many minutes the handler of an update may work. It is `timeoutInMinutes` in the schema, whose default is 120.
+    pub update_minutes: u64,
+}
+
+impl TimingFacts {
+    pub(super) const ORDINARY: Self = Self {
+        typical_seconds: 2,
+        only_stores_names: false,
+        passes_on_requests: false,
+        usable_early_by: None,
+        stabilizes_later: false,
+        starts_instances: false,
+        is_freed_late: false,
+        update_minutes: 120,
+    };
+}
+
+/// Can a change be made in place, and what else does it affect?
+#[derive(Debug)]
+pub struct UpdateFacts {
+    /// Properties whose change needs a new resource, although the schema does not say so.
+    pub also_create_only: &'static [&'static str],
+    /// Returns the property that certainly needs a new resource for this change, although the schema leaves that open.
+    pub replaced_because: Option<fn(&Value, &Value) -> Option<&'static str>>,
+    /// For a type of which AWS makes only some changes at once, the way through the others.
+    pub intermediate_state: Option<IntermediateState>,
+    /// Whether the service takes an update while it works on another, and lets that one go.
+    pub takes_overlapping_updates: bool,
+    /// Numbers and versions that AWS never lowers again.
+    pub only_grows: &'static [&'static str],
+    /// The property at whose every change AWS generates another value for a secret.
+    pub generator: Option<&'static str>,
+    /// The JSON pointer to the values that a handler publishes in another region. It never changes the value of a name.
+    pub regional_exports: Option<&'static str>,
+    /// The stage that a deployment of an API creates or takes over, and that AWS deletes with it.
+    pub served_stage: Option<ServedStage>,
+    /// The lists to which other resources add items, such as the policies of a role. Cloud Control sets them
+    /// as a whole.
+    pub shared_lists: &'static [&'static str],
+}
+
+impl UpdateFacts {
+    pub(super) const ORDINARY: Self = Self {
+        also_create_only: &[],
+        replaced_because: None,
+        intermediate_state: None,
+        takes_overlapping_updates: false,
+        only_grows: &[],
+        generator: None,
+        regional_exports: None,
+        served_stage: None,
+        shared_lists: &[],
+    };
+}
+
+/// How is a resource deleted?
+#[derive(Debug)]
+pub struct DeleteFacts {
+    /// Whether a resource with these properties leaves a snapshot if its template has no deletion policy
+    /// (CloudFormation Template Reference, "`DeletionPolicy` attribute").
+    pub leaves_snapshot: Option<fn(&Value) -> bool>,
+    /// Properties with which a resource leaves no snapshot, whatever its deletion policy says.
+    pub no_snapshot_with: &'static [&'static str],
+    /// How a resource is deleted where Cloud Control cannot do it: see [`crate::services::deletes`].
+    pub service_delete: Option<ServiceDelete>,
+    /// Finds what such a delete has to remove, if the physical id does not name it.
+    pub deleted_identifiers: Option<Identifiers>,
+    /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
+    pub delete_options: Option<DeleteOptions>,
+    /// A property with which only the handler can delete the resource. That takes a last snapshot unless a template says otherwise.
+    pub deleted_by_handler_with: Option<&'static str>,
+    /// Returns the patch that a resource with these properties needs before its service can delete it.
+    pub before_delete: Option<fn(&Value) -> Option<Value>>,
+    /// A refusal of a delete about which nothing has to be done.
+    pub stays_by_design: Option<ToleratedRefusal>,
+    /// The property of a companion whose effect is also removed by the delete of another one with the same target.
+    pub shared_setting: Option<&'static str>,
+}
+
+impl DeleteFacts {
+    pub(super) const ORDINARY: Self = Self {
+        leaves_snapshot: None,
+        no_snapshot_with: &[],
+        service_delete: None,
+        deleted_identifiers: None,
+        delete_options: None,
+        deleted_by_handler_with: None,
+        before_delete: None,
+        stays_by_design: None,
+        shared_setting: None,
+    };
+}
+
+/// Which differences between AWS and the template count as drift?
+#[derive(Debug)]
+pub struct DriftFacts {
+    /// The [shared lists](UpdateFacts::shared_lists) in which an item is drift even if the template does not set the list.
+    pub empty_by_default: &'static [&'static str],
+    /// Lists to which services add items. [`UpdateFacts::shared_lists`] has those to which other resources add some.
+    pub extended_by_aws: &'static [&'static str],
+    /// Properties that AWS returns with more items than the template has.
+    pub filled_by_aws: &'static [&'static str],
+    /// Properties that services of AWS change by themselves, because they scale, upgrade or deploy to a
+    /// resource.
+    pub changed_by_aws: &'static [&'static str],
+    /// Properties that AWS returns in any case if they have a value.
+    pub always_returned: Properties,
+    /// Whether AWS adds something to documents that are texts. It returns those of most types unchanged.
+    pub adds_to_documents: bool,
+    /// Whether AWS returns names that people have chosen in another case.
+    pub changes_case_of_names: bool,
+    /// Lists in which AWS returns items that are resources of their own.
+    pub listed_resources: &'static [ListedResources],
+    /// Returns the defaults of the properties that only people change, for a resource with these properties. Another value is
+    /// drift even if the template does not set the property, and an update that removes the property sends the default.
+    pub fixed_defaults: Option<fn(&Value) -> Value>,
+    /// Whether a revert replaces a resource to give a create-only property the current value of its secret. Nothing is lost
+    /// then, and nobody outside of the app knows its id.
+    pub is_replaced_for_secrets: bool,
+}
+
+impl DriftFacts {
+    pub(super) const ORDINARY: Self = Self {
+        empty_by_default: &[],
+        extended_by_aws: &[],
+        filled_by_aws: &[],
+        changed_by_aws: &[],
+        always_returned: Properties::Only(&[]),
+        adds_to_documents: false,
+        changes_case_of_names: false,
+        listed_resources: &[],
+        fixed_defaults: None,
+        is_replaced_for_secrets: false,
+    };
+}
+
+/// What does a resource need that only a CloudFormation stack can give it?
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
+pub struct CloudFormationFacts {
+    /// Whether the handlers need properties that Cloud Control does not give them, so that the type counts as unsupported there.
+    pub needs_template: bool,
+    /// The parts of an `UpdatePolicy` that CloudFormation carries out.
+    pub update_policies: &'static [&'static str],
+    /// Whether CloudFormation carries out every `CreationPolicy` and `UpdatePolicy`.
+    pub acts_on_any_policy: bool,
+    /// Whether a resource can wait for signals.
+    pub may_wait_for_signals: bool,
+    /// Whether a resource has the user data of instances that another one launches.
+    pub has_user_data_of_group: bool,
+    /// The property for which a resource needs a macro, and how the names of its versions begin.
+    pub needed_macro: Option<(&'static str, &'static str)>,
+    /// Whether a resource that somebody has deleted would have another identifier if it were made again.
+    pub is_made_again_with_new_id: bool,
+}
+
+impl CloudFormationFacts {
+    pub(super) const ORDINARY: Self = Self {
+        needs_template: false,
+        update_policies: &[],
+        acts_on_any_policy: false,
+        may_wait_for_signals: false,
+        has_user_data_of_group: false,
+        needed_macro: None,
+        is_made_again_with_new_id: false,
+    };
+}
+
+/// How does a resource come from another tool, or return to CloudFormation?
+#[derive(Debug)]
+pub struct MigrationFacts {
+    /// Whether the physical id is always the identifier. The command line tool may have changed the name that
+    /// the template gives.
+    pub physical_id_is_identifier: bool,
+    /// The form of the physical id that only the command line tool uses. Source: `src/provisioning/providers`
+    /// and `src/deployment/intrinsic-function-resolver.ts` in go-to-k/cdkd.
+    pub tool_id: Option<ToolId>,
+    /// Makes the ARN that Cloud Control wants, if the command line tool has not recorded it.
+    pub unrecorded_arn: Option<UnrecordedArn>,
+    /// Whether only EC2 can tell the identifier for a physical id of CloudFormation, such as a public address or the name of a
+    /// security group.
+    pub needs_lookup: Option<fn(&str) -> bool>,
+    /// Whether CloudFormation can neither import a resource nor create it again beside the existing one.
+    pub is_created_once: bool,
+    /// For a type that only its service can make, the property without which CloudFormation can create a
+    /// second resource beside the existing one.
+    pub coexists_without: Option<&'static str>,
+    /// For an inline policy of IAM, the kind of identity that has it, as the actions of IAM name it.
+    pub inline_policy_of: Option<&'static str>,
+}
+
+impl MigrationFacts {
+    pub(super) const ORDINARY: Self = Self {
+        physical_id_is_identifier: false,
+        tool_id: None,
+        unrecorded_arn: None,
+        needs_lookup: None,
+        is_created_once: false,
+        coexists_without: None,
+        inline_policy_of: None,
+    };
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ServedStage {
+    pub type_name: &'static str,
+    /// Returns its identifier from the properties of the deployment, if these name a stage.
+    pub identifier: fn(&Value) -> Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Spelling {
+    pub property: &'static str,
+    /// Returns the same text for all spellings of a value. It gets an empty one if the property is missing.
+    pub normalized: fn(&str) -> String,
+}
