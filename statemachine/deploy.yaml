@@ -1,10 +1,10 @@
-# What a deploy does, in the order of its steps. README.md explains fields and variables. A step that is only a name is
+# What a deploy does, with its main path first. README.md explains fields and variables. A step that is only a name is
 # in shared.yaml; a `$name` that no step assigns is in expressions.yaml. After a change: `cargo xtask state-machines`.
 # Released clients search for some words in the comments and names of states: see shared/client/src/features.rs.
 Comment: "Deploys the stacks of a cloud assembly without CloudFormation. An object below cancellations/ in the uploads bucket cancels it. Payloads: docs/reference/contracts.md."
 steps:
 
-# Nothing is locked yet.
+# The main path. Nothing is locked yet.
 - on error: Explain error
 - May it wait in line?: Then no later run may pass it
   choose: {$waitsInLine: Reserve place, else: Read assembly}
@@ -26,12 +26,6 @@ steps:
       {Assign: {finished: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}},
        Next: Delete from CloudFormation}
     else: Nothing to deploy
-- Nothing to deploy: The notices say why
-  end: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}
-- Convert records: Takes stacks over from a newer version of the cdkd command line tool
-  call: save-state convert
-  payload: {run: $run, stacks: $input.toolStacks}
-  end: {outcome: deployed, stacks: $response.rows, notices: $input.notices, warnings: $input.warnings, result: null}
 - Rewrite templates: Decides where assets go, redirects references to them, and lists what is to be published
   call: rewrite-template
   payload: {run: $run}
@@ -46,14 +40,6 @@ steps:
     $publishOnly: Published assets
     $mayAllBeUnchanged: Check for changes
     else: Lock stacks
-- Plan: "Dry run: says what a deploy would do. No lock, nothing recorded"
-  call: resolve
-  end: $response.answer
-- Join line: Publishing may take minutes, in which only runs on the same stacks have to wait
-  call: save-state joinLine
-  payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
-  Assign: {hasWaited: $response.isBehind}
-  Output: {notices: $input.notices, warnings: $input.warnings}
 - Publish assets: Brings files and container images of the assembly to their storage before anything is locked; an asset
     that cannot be published stops only the stacks that need it
   call: publish-assets
@@ -64,34 +50,11 @@ steps:
 - All published?: An invocation that ran out of time says so; the next goes on where it stood
   choose: {$not($input.done): Publish assets, $publishOnly: Published assets, $mayAllBeUnchanged: Check for changes,
     else: Lock stacks}
-- Published assets: The run was asked to publish and nothing else
-  end: {outcome: published, stacks: $publishedRows, counts: {published: $published, skipped: $skipped},
-    notices: $input.notices, warnings: $input.warnings, result: null}
 - Check for changes: Returns the summaries of all stacks if none has a change and no other run has locked them
   call: resolve check
   Assign: {run: $response.run, summaries: "[$response.unchanged]"}
 - Is everything unchanged?: Then no stack has to be locked
   choose: {$count($summaries) > 0: Finish, else: Lock stacks}
-- Survey resources: Reads every resource of the adopted stacks, and finds the attributes that only CloudFormation knows
-  call: resolve survey
-  Assign: {run: $response.run}
-  Output: {done: $response.done}
-- All surveyed?: An invocation that ran out of time says so; the next goes on where it stood
-  choose: {$not($input.done): Survey resources, else: List obstacles}
-- List obstacles: Asks CloudFormation whether it would change resources, and fails with all that speaks against the adoption
-  call: adopt check
-  payload: {run: $run, stacks: $cloudFormationStacks}
-- Is the adoption meant?: A dry run only plans
-  choose: {$run.dryRun: Plan, else: Plan adoption}
-- Plan adoption: Refuses stacks that cdkd cannot take over, before CloudFormation gives anything up
-  call: resolve adopt
-- Retain in CloudFormation: Before cdkd records the resources of adopted stacks, CloudFormation must not change or delete them
-  call: adopt retain
-  payload: {run: $run, stacks: $cloudFormationStacks}
-  Assign: {run: $response.run}
-  Output: {status: $response.status}
-- Retained?: An invocation that ran out of time says so; the next goes on where it stood
-  choose: {$input.status = 'more': Retain in CloudFormation, else: Lock stacks}
 
 # From here on stacks are locked.
 - on error: Abort all
@@ -106,20 +69,6 @@ steps:
   choose:
     $input.selectsAgain: Select stacks again
     $count($stacks) = 1 and $not($reviews): Deploy stacks    # one stack alone is refused by its own `Resolve`
-- Wait in line:
-  like: Wait in line
-  Assign: {hasWaited: true}
-- Select stacks again: The runs before this one may have changed what it has to prune or to follow; it keeps its place in line
-  call: read-assembly
-  payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, waited: $run}
-  Assign: {run: "$isSameSelection ? $run : $response.run", stacks: "$isSameSelection ? $stacks : $stacksOfLevels", hasWaited: false}
-  Output: {isSame: $isSameSelection, notices: $response.notices, warnings: $response.warnings, toolStacks: []}
-- Is the selection the same?: Then its templates and assets are ready
-  choose: {$input.isSame: Lock stacks, else: "Anything to deploy?"}
-- Recover stacks
-- Did all recover?:
-  like: Did all recover?
-  choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}
 - Prepare: Also refuses a plan that is outdated, not approved or loses data, and finds moves and unchanged stacks
   like: Prepare
   payload: {run: $run, stacks: "[$stacks.ref]", early: $mayStartEarly}
@@ -128,13 +77,6 @@ steps:
   Output: {moves: $exists($response.moves)}
 - What has it found?: Without moves, no record has changed so far
   choose: {$input.moves: Move resources, $count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
-- Move resources: Gives resources their new logical ids and stacks; only the records change
-  call: save-state move
-- Is any follower left alone?: It holds no old value
-  choose: {$count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
-- Unlock unchanged stacks: They skip all later steps, and other runs may have them
-  call: save-state release
-  payload: {run: $run, stacks: "[$stacks[id in $applied].ref]", which: unchanged}
 
 - Deploy stacks: A stack is started as soon as all that it needs are applied
   Items: "[$stacks[$not(id in $applied)]]"
@@ -142,40 +84,24 @@ steps:
   Assign: {stacks: $stacksAfterMap, phase: cleanUp, applied: "[$applied, $states.result.applied]", held: "[$states.result.held]",
     cleanedUp: "[$cleanedUp, $states.result.cleanedUp]", summaries: "[$summaries, $states.result.row]"}
   steps:
+  - on error: Has it started early?
   - Does it have to wait?: Only the stacks before it count, and a new stack may begin before they have ended
     choose:
       $input.early = true: {Assign: {item: $input}, Next: Resolve early}
       $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for its turn}
       else: Resolve
     Assign: {item: $input}
-
-  # Whatever fails before the turn is tried again in it.
-  - on error: Wait for its turn
-  - Resolve early: Plans the passive resources whose values exist already
-    call: resolve early
-    Output: {planned: $response.planned}
-  - Is it still early?: The producers may have ended meanwhile
-    choose: {$input.planned: Create early, else: Wait for its turn}
-  - Create early: Creates them until more values exist or the producers end; later steps continue the open calls
-    call: provision createEarly
-    Output: {status: $response.status}
-  - Can more start early?: Each round has more values than the one before
-    choose: {$input.status = 'more': Create early, $input.status = 'outdated': Resolve early, else: Wait for its turn}
-
-  - on error: Has it started early?
   - Wait for its turn
   - Are its producers applied?: Otherwise the stack ends as it was before the run
     choose:
       $input.go: Resolve
       $item.early = true: {Assign: {failure: null}, Next: Wait for early consumers}
       else: Not started
-  - Not started
   - Resolve: Compares the template with the record and plans the steps
     call: resolve
     Assign: {deletes: $response.deletes, cleanUpLater: $response.held, scans: $response.scan = true,
       hasProxy: $response.proxy = true, isWatched: $response.watched = true}
     Output: $response
-
   - on error: Abort apply
   - Anything to change?: Creates and updates first, then deletes
     choose:
@@ -194,11 +120,6 @@ steps:
       $isWatched: Stage
       $cleanUpLater or $deletes > 0: Publish
       else: Publish and commit
-  - Rolled back: The stack stays locked, because an alarm finishes its rollback and takes its moves back
-    result: {ref: $item.ref, succeeded: false, held: $item.id, error: {Error: $failure.Error, Cause: $shortCause($failure)}}
-  - Stage: "Until the alarms have been watched, only the stacks of this run see the new outputs"
-    call: save-state stage
-    Next: Applied
   - Publish and commit: Makes outputs and exports visible, saves the record and unlocks the stack
     call: save-state commit
     payload: {run: $run, stack: $item.ref, cleaned: true, turn: $turn}
@@ -214,12 +135,7 @@ steps:
       else: Commit at once
   - Applied: Consumers may start; deletes and commit follow when they are through
     result: {ref: $item.ref, succeeded: true, applied: $item.id, held: $item.id}
-
   - on error: Abort clean-up at once
-  - Publish proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
-    call: provision publishProxy
-    Assign: {hasProxy: false}
-    Next: Does the run still use it?
   - Scan references at once: Refuses to delete what another stack holds
     call: strong-ref-scan
   - Clean up at once: Deletes what the template no longer has
@@ -229,13 +145,42 @@ steps:
     call: save-state commit
     payload: {run: $run, stack: $item.ref, cleaned: true, turn: $turn}
     result: {ref: $response.stack, succeeded: true, applied: $item.id, row: $response.row, cleanedUp: $item.id}
+  - Does any stack wait for it?
+  - Signal followers
+  - Stack ended
 
+  # A stack that CloudFormation imports from, and one whose alarms are watched.
+  - Publish proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
+    call: provision publishProxy
+    Assign: {hasProxy: false}
+    Next: Does the run still use it?
+  - on error: Abort apply
+  - Stage: "Until the alarms have been watched, only the stacks of this run see the new outputs"
+    call: save-state stage
+    Next: Applied
+  - Rolled back: The stack stays locked, because an alarm finishes its rollback and takes its moves back
+    result: {ref: $item.ref, succeeded: false, held: $item.id, error: {Error: $failure.Error, Cause: $shortCause($failure)}}
+
+  # A new stack creates some resources before its turn. Whatever fails here is tried again in that turn.
+  - on error: Wait for its turn
+  - Resolve early: Plans the passive resources whose values exist already
+    call: resolve early
+    Output: {planned: $response.planned}
+  - Is it still early?: The producers may have ended meanwhile
+    choose: {$input.planned: Create early, else: Wait for its turn}
+  - Create early: Creates them until more values exist or the producers end; later steps continue the open calls
+    call: provision createEarly
+    Output: {status: $response.status}
+  - Can more start early?: Each round has more values than the one before
+    choose: {$input.status = 'more': Create early, $input.status = 'outdated': Resolve early, else: Wait for its turn}
+
+  # Failures.
+  - on error: Abort apply
+  - Not started
   - Abort clean-up at once: {like: Abort stack}
   - Clean-up at once failed: "It is deployed: consumers may start; its deletes wait for the next run"
     like: Stack failed
     result: {succeeded: true, applied: $item.id}
-
-  - on error: Abort apply
   - Has it started early?: Then it may have resources, although it has no plan
     choose: {$item.early = true: Wait for early consumers, else: Abort apply}
   - Wait for early consumers: Tells later stacks to undo their early creates, and waits for them; no function runs meanwhile
@@ -258,9 +203,8 @@ steps:
     call: save-state signalProducers
     Assign: null
     on error: null
-  - Does any stack wait for it?
-  - Signal followers
-  - Stack ended
+    Next: Does any stack wait for it?
+
 - Is any clean-up held?: What is held is cleaned up now, consumers first
   choose:
     $isLarge: {Assign: {phase: deploy}, Next: Next wave}
@@ -268,7 +212,138 @@ steps:
     $count($held) > 0: Clean up stacks
     $count($notStarted) > 0: Unlock
     else: Finish
+- Clean up stacks: Deletes wait for the next run if a stack that uses or needs this one is not through
+  Items: $stacksToCleanUp
+  ItemSelector: $turnToCleanUp
+  Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]"}
+  steps:
+  - on error: Abort clean-up
+  - May it be cleaned up?: What is held back stays on record
+    choose:
+      $isJustPublished: {Assign: {item: $input}, Next: Publish staged proxy stack}
+      $not($input.cleaned): {Assign: {item: $input}, Next: Commit}
+      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for consumers}
+      else: Scan references
+    Assign: {item: $input}
+  - Publish staged proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
+    call: provision publishProxy
+    Output: "$merge([$withResponse($item), {'isProxyPublished': true}])"
+    Next: May it be cleaned up?
+  - Wait for consumers: {like: Wait for its turn}
+  - Are its consumers cleaned up?: Otherwise they may still use what it would delete
+    choose: {$input.go: Scan references, else: Commit}
+    Assign: {item: "$merge([$item, {'cleaned': false}])"}
+  - Scan references: Refuses to delete what another stack holds
+    call: strong-ref-scan
+  - Clean up: Withdraws the exports that were held, scans for their consumers, then deletes
+    call: provision cleanUp
+    until: Cleaned up?
+  - Commit: Saves the record and unlocks the stack
+    call: save-state commit
+    payload: {run: $run, stack: $item.ref, cleaned: $item.cleaned, turn: $turn}
+    result: {ref: $response.stack, succeeded: $item.cleaned, row: $response.row}
+    Next: Does any clean-up wait for it?
+  - Abort clean-up: {like: Abort stack}
+  - Clean-up failed: Deletes of the stacks that this one used wait for the next run
+    like: Stack failed
+    Next: Does any clean-up wait for it?
+  - Does any clean-up wait for it?: All paths of a clean-up end here
+    choose: {$count($item.followers) > 0: Signal producers, else: Clean-up ended}
+  - Signal producers: {like: Signal followers}
+  - Clean-up ended: {like: Stack ended}
 
+- Were all started?: A stack without a row was not
+  choose: {$count($notStarted) > 0: Unlock, else: Finish}
+- Unlock
+- Finish
+- Did every stack succeed?:
+  like: Did every stack succeed?
+  choose:
+    $count($cloudFormationStacks) > 0: {Assign: {finished: $input.answer}, Next: Delete from CloudFormation}
+    else: Deployed
+  Assign: {finished: $input.answer}
+- Deployed: Every stack is deployed or unchanged
+  Type: Succeed
+  Output: $finished
+
+# The main path ends here. These runs end before any lock.
+- on error: Explain error
+- Nothing to deploy: The notices say why
+  end: {outcome: unchanged, stacks: [], notices: $input.notices, warnings: $input.warnings, result: null}
+- Plan: "Dry run: says what a deploy would do. No lock, nothing recorded"
+  call: resolve
+  end: $response.answer
+- Published assets: The run was asked to publish and nothing else
+  end: {outcome: published, stacks: $publishedRows, counts: {published: $published, skipped: $skipped},
+    notices: $input.notices, warnings: $input.warnings, result: null}
+- Convert records: Takes stacks over from a newer version of the cdkd command line tool
+  call: save-state convert
+  payload: {run: $run, stacks: $input.toolStacks}
+  end: {outcome: deployed, stacks: $response.rows, notices: $input.notices, warnings: $input.warnings, result: null}
+
+# An adoption has these steps before the locks, and after the end of the deploy.
+- Survey resources: Reads every resource of the adopted stacks, and finds the attributes that only CloudFormation knows
+  call: resolve survey
+  Assign: {run: $response.run}
+  Output: {done: $response.done}
+- All surveyed?: An invocation that ran out of time says so; the next goes on where it stood
+  choose: {$not($input.done): Survey resources, else: List obstacles}
+- List obstacles: Asks CloudFormation whether it would change resources, and fails with all that speaks against the adoption
+  call: adopt check
+  payload: {run: $run, stacks: $cloudFormationStacks}
+- Is the adoption meant?: A dry run only plans
+  choose: {$run.dryRun: Plan, else: Plan adoption}
+- Plan adoption: Refuses stacks that cdkd cannot take over, before CloudFormation gives anything up
+  call: resolve adopt
+- Retain in CloudFormation: Before cdkd records the resources of adopted stacks, CloudFormation must not change or delete them
+  call: adopt retain
+  payload: {run: $run, stacks: $cloudFormationStacks}
+  Assign: {run: $response.run}
+  Output: {status: $response.status}
+- Retained?: An invocation that ran out of time says so; the next goes on where it stood
+  choose: {$input.status = 'more': Retain in CloudFormation, else: Lock stacks}
+- Delete from CloudFormation: "Deletes the adopted stacks there, which retains their resources"
+  call: adopt delete
+  payload: {run: $run, stacks: $cloudFormationStacks}
+  Output: $response
+  on error: {Next: Explain error}
+- Deleted?: CloudFormation may need longer for it than an invocation may take
+  choose: {$input.status = 'more': Delete from CloudFormation, else: Deployed}
+
+# A run waits for other runs on the same stacks, or recovers from one that has died.
+- Join line: Publishing may take minutes, in which only runs on the same stacks have to wait
+  call: save-state joinLine
+  payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
+  Assign: {hasWaited: $response.isBehind}
+  Output: {notices: $input.notices, warnings: $input.warnings}
+  Next: Publish assets
+- on error: Abort all
+- Wait in line:
+  like: Wait in line
+  Assign: {hasWaited: true}
+- Select stacks again: The runs before this one may have changed what it has to prune or to follow; it keeps its place in line
+  call: read-assembly
+  payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, waited: $run}
+  Assign: {run: "$isSameSelection ? $run : $response.run", stacks: "$isSameSelection ? $stacks : $stacksOfLevels", hasWaited: false}
+  Output: {isSame: $isSameSelection, notices: $response.notices, warnings: $response.warnings, toolStacks: []}
+- Is the selection the same?: Then its templates and assets are ready
+  choose: {$input.isSame: Lock stacks, else: "Anything to deploy?"}
+- Recover stacks
+- Did all recover?:
+  like: Did all recover?
+  choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}
+
+# The plan has found moves or unchanged stacks.
+- Move resources: Gives resources their new logical ids and stacks; only the records change
+  call: save-state move
+- Is any follower left alone?: It holds no old value
+  choose: {$count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
+- Unlock unchanged stacks: They skip all later steps, and other runs may have them
+  call: save-state release
+  payload: {run: $run, stacks: "[$stacks[id in $applied].ref]", which: unchanged}
+  Next: Deploy stacks
+
+# A run watches alarms, and rolls back if one goes off.
 - Watch alarms: Says whether one has gone off since the run began to change its stacks
   call: save-state watch
   payload: {run: $run, until: $until, error: $error}
@@ -286,7 +361,6 @@ steps:
   Seconds: $input.wait
   Output: {}
   Next: Watch alarms
-
 - Restore stacks: Makes the earlier version live in all stacks, producers first, before anything is deleted
   Items: $stacksToRestore
   ItemSelector: $turnToRestore
@@ -345,48 +419,7 @@ steps:
 - Is the run large?: Its clean-up also unlocks the stacks that are undone
   choose: {$isLarge: Next wave, else: Clean up stacks}
 
-- Clean up stacks: Deletes wait for the next run if a stack that uses or needs this one is not through
-  Items: $stacksToCleanUp
-  ItemSelector: $turnToCleanUp
-  Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]"}
-  steps:
-  - on error: Abort clean-up
-  - May it be cleaned up?: What is held back stays on record
-    choose:
-      $isJustPublished: {Assign: {item: $input}, Next: Publish staged proxy stack}
-      $not($input.cleaned): {Assign: {item: $input}, Next: Commit}
-      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for consumers}
-      else: Scan references
-    Assign: {item: $input}
-  - Publish staged proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
-    call: provision publishProxy
-    Output: "$merge([$withResponse($item), {'isProxyPublished': true}])"
-    Next: May it be cleaned up?
-  - Wait for consumers: {like: Wait for its turn}
-  - Are its consumers cleaned up?: Otherwise they may still use what it would delete
-    choose: {$input.go: Scan references, else: Commit}
-    Assign: {item: "$merge([$item, {'cleaned': false}])"}
-  - Scan references: Refuses to delete what another stack holds
-    call: strong-ref-scan
-  - Clean up: Withdraws the exports that were held, scans for their consumers, then deletes
-    call: provision cleanUp
-    until: Cleaned up?
-  - Commit: Saves the record and unlocks the stack
-    call: save-state commit
-    payload: {run: $run, stack: $item.ref, cleaned: $item.cleaned, turn: $turn}
-    result: {ref: $response.stack, succeeded: $item.cleaned, row: $response.row}
-    Next: Does any clean-up wait for it?
-  - Abort clean-up: {like: Abort stack}
-  - Clean-up failed: Deletes of the stacks that this one used wait for the next run
-    like: Stack failed
-    Next: Does any clean-up wait for it?
-  - Does any clean-up wait for it?: All paths of a clean-up end here
-    choose: {$count($item.followers) > 0: Signal producers, else: Clean-up ended}
-  - Signal producers: {like: Signal followers}
-  - Clean-up ended: {like: Stack ended}
-- Were all started?: A stack without a row was not
-  choose: {$count($notStarted) > 0: Unlock, else: Finish}
-
+# A large run works in waves.
 - Next wave:
   like: Next wave
   payload: {run: $run, phase: $phase, results: "[$input.results]", watch: $mustWatch, holdsBack: $holdsBack}
@@ -408,24 +441,7 @@ steps:
   - Undo wave: {like: Stacks of a wave, steps of: Undo stacks}
   - Clean up wave: {like: Stacks of a wave, steps of: Clean up stacks}
 
-- Unlock
-- Finish
-- Did every stack succeed?:
-  like: Did every stack succeed?
-  choose:
-    $count($cloudFormationStacks) > 0: {Assign: {finished: $input.answer}, Next: Delete from CloudFormation}
-    else: Deployed
-  Assign: {finished: $input.answer}
-- Delete from CloudFormation: "Deletes the adopted stacks there, which retains their resources"
-  call: adopt delete
-  payload: {run: $run, stacks: $cloudFormationStacks}
-  Output: $response
-  on error: {Next: Explain error}
-- Deleted?: CloudFormation may need longer for it than an invocation may take
-  choose: {$input.status = 'more': Delete from CloudFormation, else: Deployed}
-- Deployed: Every stack is deployed or unchanged
-  Type: Succeed
-  Output: $finished
+# Failures.
 - Abort all
 - Explain error
 - Deploy failed: {like: Run failed}
