@@ -6,7 +6,7 @@ steps:
 
 # The main path. Nothing is locked yet.
 - on error: Explain error
-- May it wait in line?: Then no later run may pass it
+- Is waiting allowed?: Then no later run may pass it
   choose: {$waitsInLine: Reserve place, else: Read assembly}
 - Reserve place: Later runs that may wait do so until this one knows its stacks
   call: save-state reservePlace
@@ -31,9 +31,9 @@ steps:
   payload: {run: $run}
   Assign: {run: $response.run, publish: "[$response.publish]", stacks: $stacksAfterPublishing}
   Output: {notices: $response.notices, warnings: $response.warnings}
-- What is to be done?: A dry run only plans, and the input may ask to publish only
+- Which kind of run?: A dry run only plans, and the input may ask to publish only
   choose:
-    $count($cloudFormationStacks) > 0: Survey resources
+    $count($cloudFormationStacks) > 0: Read adopted resources
     $run.dryRun: Plan
     $count($publish) > 0 and $waitsInLine: Join line
     $count($publish) > 0: Publish assets
@@ -64,8 +64,8 @@ steps:
   Assign: {run: $response.run, stacks: $lockedStacks, causeLimit: $causeLimitFor($stacks), capacity: $capacityOfAccount,
     reviews: $response.reviews = true}
   Output: {wait: $response.wait, recover: $response.recover, selectsAgain: $response.selectsAgain = true}
-- May the run go on?:
-  like: May the run go on?
+- Are the stacks locked?:
+  like: Are the stacks locked?
   choose:
     $input.selectsAgain: Select stacks again
     $count($stacks) = 1 and $not($reviews): Deploy stacks    # one stack alone is refused by its own `Resolve`
@@ -75,7 +75,7 @@ steps:
   Assign: {stacks: $stacksAfterPreparing, summaries: "[$response.unchanged]", applied: $idsOfUnchanged, cleanedUp: $idsOfUnchanged,
     watches: $response.watches = true, early: "[$response.early]"}
   Output: {moves: $exists($response.moves)}
-- What has it found?: Without moves, no record has changed so far
+- Any moves or unchanged stacks?: Without moves, no record has changed so far
   choose: {$input.moves: Move resources, $count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
 
 - Deploy stacks: A stack is started as soon as all that it needs are applied
@@ -84,15 +84,15 @@ steps:
   Assign: {stacks: $stacksAfterMap, phase: cleanUp, applied: "[$applied, $states.result.applied]", held: "[$states.result.held]",
     cleanedUp: "[$cleanedUp, $states.result.cleanedUp]", summaries: "[$summaries, $states.result.row]"}
   steps:
-  - on error: Has it started early?
-  - Does it have to wait?: Only the stacks before it count, and a new stack may begin before they have ended
+  - on error: Any early creates?
+  - Any earlier stacks?: Only the stacks before it count, and a new stack may begin before they have ended
     choose:
       $input.early = true: {Assign: {item: $input}, Next: Resolve early}
-      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for its turn}
+      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for earlier stacks}
       else: Resolve
     Assign: {item: $input}
-  - Wait for its turn
-  - Are its producers applied?: Otherwise the stack ends as it was before the run
+  - Wait for earlier stacks
+  - Did earlier stacks succeed?: Otherwise the stack ends as it was before the run
     choose:
       $input.go: Resolve
       $item.early = true: {Assign: {failure: null}, Next: Wait for early consumers}
@@ -108,7 +108,7 @@ steps:
       $input.applies > 0: Apply
       $isWatched: Stage
       $input.outcome = 'changes': Is anything left to delete?
-      $input.outcome = 'unchanged': Does the run still use it?
+      $input.outcome = 'unchanged': Delete now or later?
   - Apply: Creates and updates resources; a failure is rolled back here
     call: provision apply
     until: Applied?
@@ -126,34 +126,34 @@ steps:
     result: {ref: $response.stack, succeeded: true, applied: $item.id, row: $response.row, cleanedUp: $item.id}
   - Publish: "Makes outputs and exports visible: from here on nothing is rolled back"
     call: save-state publish
-  - Does the run still use it?: What other stacks of the run still import is deleted when they are through
+  - Delete now or later?: What other stacks of the run still import is deleted when they are through
     choose:
       $hasProxy and ($cleanUpLater or $scans): Publish proxy stack
       $cleanUpLater: Applied
-      $deletes > 0 and $scans: Scan references at once
-      $deletes > 0: Clean up at once
-      else: Commit at once
+      $deletes > 0 and $scans: Check for consumers
+      $deletes > 0: Delete old resources
+      else: Commit stack
   - Applied: Consumers may start; deletes and commit follow when they are through
     result: {ref: $item.ref, succeeded: true, applied: $item.id, held: $item.id}
-  - on error: Abort clean-up at once
-  - Scan references at once: Refuses to delete what another stack holds
+  - on error: Abort deletes
+  - Check for consumers: Refuses to delete what another stack holds
     call: strong-ref-scan
-  - Clean up at once: Deletes what the template no longer has
+  - Delete old resources: Deletes what the template no longer has
     call: provision cleanUp
-    until: Cleaned up at once?
-  - Commit at once: Saves the record and unlocks the stack; consumers may start
+    until: Old resources deleted?
+  - Commit stack: Saves the record and unlocks the stack; consumers may start
     call: save-state commit
     payload: {run: $run, stack: $item.ref, cleaned: true, turn: $turn}
     result: {ref: $response.stack, succeeded: true, applied: $item.id, row: $response.row, cleanedUp: $item.id}
-  - Does any stack wait for it?
-  - Signal followers
+  - Any stacks waiting?
+  - Signal waiting stacks
   - Stack ended
 
   # A stack that CloudFormation imports from, and one whose alarms are watched.
   - Publish proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
     call: provision publishProxy
     Assign: {hasProxy: false}
-    Next: Does the run still use it?
+    Next: Delete now or later?
   - on error: Abort apply
   - Stage: "Until the alarms have been watched, only the stacks of this run see the new outputs"
     call: save-state stage
@@ -162,26 +162,26 @@ steps:
     result: {ref: $item.ref, succeeded: false, held: $item.id, error: {Error: $failure.Error, Cause: $shortCause($failure)}}
 
   # A new stack creates some resources before its turn. Whatever fails here is tried again in that turn.
-  - on error: Wait for its turn
+  - on error: Wait for earlier stacks
   - Resolve early: Plans the passive resources whose values exist already
     call: resolve early
     Output: {planned: $response.planned}
-  - Is it still early?: The producers may have ended meanwhile
-    choose: {$input.planned: Create early, else: Wait for its turn}
+  - Anything to create early?: The producers may have ended meanwhile
+    choose: {$input.planned: Create early, else: Wait for earlier stacks}
   - Create early: Creates them until more values exist or the producers end; later steps continue the open calls
     call: provision createEarly
     Output: {status: $response.status}
-  - Can more start early?: Each round has more values than the one before
-    choose: {$input.status = 'more': Create early, $input.status = 'outdated': Resolve early, else: Wait for its turn}
+  - More to create early?: Each round has more values than the one before
+    choose: {$input.status = 'more': Create early, $input.status = 'outdated': Resolve early, else: Wait for earlier stacks}
 
   # Failures.
   - on error: Abort apply
   - Not started
-  - Abort clean-up at once: {like: Abort stack}
-  - Clean-up at once failed: "It is deployed: consumers may start; its deletes wait for the next run"
+  - Abort deletes: {like: Abort stack}
+  - Deletes failed: "It is deployed: consumers may start; its deletes wait for the next run"
     like: Stack failed
     result: {succeeded: true, applied: $item.id}
-  - Has it started early?: Then it may have resources, although it has no plan
+  - Any early creates?: Then it may have resources, although it has no plan
     choose: {$item.early = true: Wait for early consumers, else: Abort apply}
   - Wait for early consumers: Tells later stacks to undo their early creates, and waits for them; no function runs meanwhile
     call: save-state awaitConsumers
@@ -196,16 +196,16 @@ steps:
   - Abort apply: {like: Abort stack}
   - Apply failed: Stacks that need this one are not started
     like: Stack failed
-    Next: May a rollback wait for it?
-  - May a rollback wait for it?: Only if it has started early
-    choose: {$item.early = true: Signal early producers, else: "Does any stack wait for it?"}
+    Next: Any early producers waiting?
+  - Any early producers waiting?: Only if it has started early
+    choose: {$item.early = true: Signal early producers, else: "Any stacks waiting?"}
   - Signal early producers: If they cannot be told, the whole run ends, because they would wait for ever
     call: save-state signalProducers
     Assign: null
     on error: null
-    Next: Does any stack wait for it?
+    Next: Any stacks waiting?
 
-- Is any clean-up held?: What is held is cleaned up now, consumers first
+- Any deferred deletes?: What is held is cleaned up now, consumers first
   choose:
     $isLarge: {Assign: {phase: deploy}, Next: Next wave}
     $mustWatch: Watch alarms
@@ -218,7 +218,7 @@ steps:
   Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]"}
   steps:
   - on error: Abort clean-up
-  - May it be cleaned up?: What is held back stays on record
+  - Ready to clean up?: What is held back stays on record
     choose:
       $isJustPublished: {Assign: {item: $input}, Next: Publish staged proxy stack}
       $not($input.cleaned): {Assign: {item: $input}, Next: Commit}
@@ -228,8 +228,8 @@ steps:
   - Publish staged proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
     call: provision publishProxy
     Output: "$merge([$withResponse($item), {'isProxyPublished': true}])"
-    Next: May it be cleaned up?
-  - Wait for consumers: {like: Wait for its turn}
+    Next: Ready to clean up?
+  - Wait for consumers: {like: Wait for earlier stacks}
   - Are its consumers cleaned up?: Otherwise they may still use what it would delete
     choose: {$input.go: Scan references, else: Commit}
     Assign: {item: "$merge([$item, {'cleaned': false}])"}
@@ -242,17 +242,17 @@ steps:
     call: save-state commit
     payload: {run: $run, stack: $item.ref, cleaned: $item.cleaned, turn: $turn}
     result: {ref: $response.stack, succeeded: $item.cleaned, row: $response.row}
-    Next: Does any clean-up wait for it?
+    Next: Any clean-ups waiting?
   - Abort clean-up: {like: Abort stack}
   - Clean-up failed: Deletes of the stacks that this one used wait for the next run
     like: Stack failed
-    Next: Does any clean-up wait for it?
-  - Does any clean-up wait for it?: All paths of a clean-up end here
+    Next: Any clean-ups waiting?
+  - Any clean-ups waiting?: All paths of a clean-up end here
     choose: {$count($item.followers) > 0: Signal producers, else: Clean-up ended}
-  - Signal producers: {like: Signal followers}
+  - Signal producers: {like: Signal waiting stacks}
   - Clean-up ended: {like: Stack ended}
 
-- Were all started?: A stack without a row was not
+- Any stacks not started?: A stack without a row was not
   choose: {$count($notStarted) > 0: Unlock, else: Finish}
 - Unlock
 - Finish
@@ -282,16 +282,16 @@ steps:
   end: {outcome: deployed, stacks: $response.rows, notices: $input.notices, warnings: $input.warnings, result: null}
 
 # An adoption has these steps before the locks, and after the end of the deploy.
-- Survey resources: Reads every resource of the adopted stacks, and finds the attributes that only CloudFormation knows
+- Read adopted resources: Reads every resource of the adopted stacks, and finds the attributes that only CloudFormation knows
   call: resolve survey
   Assign: {run: $response.run}
   Output: {done: $response.done}
-- All surveyed?: An invocation that ran out of time says so; the next goes on where it stood
-  choose: {$not($input.done): Survey resources, else: List obstacles}
-- List obstacles: Asks CloudFormation whether it would change resources, and fails with all that speaks against the adoption
+- All resources read?: An invocation that ran out of time says so; the next goes on where it stood
+  choose: {$not($input.done): Read adopted resources, else: Check adoption}
+- Check adoption: Asks CloudFormation whether it would change resources, and fails with all that speaks against the adoption
   call: adopt check
   payload: {run: $run, stacks: $cloudFormationStacks}
-- Is the adoption meant?: A dry run only plans
+- Is it a dry run?: A dry run only plans
   choose: {$run.dryRun: Plan, else: Plan adoption}
 - Plan adoption: Refuses stacks that cdkd cannot take over, before CloudFormation gives anything up
   call: resolve adopt
@@ -336,7 +336,7 @@ steps:
 # The plan has found moves or unchanged stacks.
 - Move resources: Gives resources their new logical ids and stacks; only the records change
   call: save-state move
-- Is any follower left alone?: It holds no old value
+- Any unchanged consumers?: It holds no old value
   choose: {$count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
 - Unlock unchanged stacks: They skip all later steps, and other runs may have them
   call: save-state release
@@ -366,51 +366,51 @@ steps:
   ItemSelector: $turnToRestore
   Assign: {stacks: $stacksAfterMap, phase: undo}
   steps:
-  # Whatever fails here is tried again by `Undo`.
+  # Whatever fails here is tried again by `Finish rollback`.
   - on error: Restored
-  - May it be restored?: Its producers come first
+  - Ready to restore?: Its producers come first
     choose:
       $count($input.after) > 0: {Assign: {item: $input}, Next: Wait until producers are restored}
       else: Restore
     Assign: {item: $input}
-  - Wait until producers are restored: {like: Wait for its turn}
+  - Wait until producers are restored: {like: Wait for earlier stacks}
   - Restore: Gives the earlier resources their recorded values
     call: provision restore
     until: Is it restored?
   - Restored: Its consumers may follow
     result: {ref: $item.ref, succeeded: true}
-    Next: Does any restore wait for it?
-  - Does any restore wait for it?: All paths of a restore end here
-    choose: {$count($item.followers) > 0: Signal the consumers to restore, else: Restore ended}
-  - Signal the consumers to restore: {like: Signal followers}
+    Next: Any restores waiting?
+  - Any restores waiting?: All paths of a restore end here
+    choose: {$count($item.followers) > 0: Signal consumers to restore, else: Restore ended}
+  - Signal consumers to restore: {like: Signal waiting stacks}
   - Restore ended: {like: Stack ended}
-- Undo stacks: Deletes what the run has created, consumers first; the stacks stay locked
+- Roll back stacks: Deletes what the run has created, consumers first; the stacks stay locked
   Items: $stacksToUndo
   ItemSelector: $turnToUndo
   Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]", held: $heldAfterUndo}
   steps:
-  - on error: Abort undo
-  - May it be undone?: It deletes nothing while a stack that has failed may use its new resources
+  - on error: Abort rollback
+  - Ready to roll back?: It deletes nothing while a stack that has failed may use its new resources
     choose:
-      $count($input.after) > 0 and $not($input.isNeeded = true): {Assign: {item: $input}, Next: Wait until consumers are undone}
-      else: Undo
+      $count($input.after) > 0 and $not($input.isNeeded = true): {Assign: {item: $input}, Next: Wait for consumers to roll back}
+      else: Finish rollback
     Assign: {item: $input, isNeeded: $input.isNeeded = true}
-  - Wait until consumers are undone: {like: Wait for its turn, Assign: {item: $item, isNeeded: $not($states.result.go)}}
-  - Undo: Finishes the rollback, as after a failure
+  - Wait for consumers to roll back: {like: Wait for earlier stacks, Assign: {item: $item, isNeeded: $not($states.result.go)}}
+  - Finish rollback: Finishes the rollback, as after a failure
     call: provision undo
     payload: {run: $run, stack: $item.ref, isNeeded: $isNeeded}
-    until: Is it undone?
-  - Undone: Its producers may follow, unless it has passed their new values on to a stack that has failed
+    until: Rollback finished?
+  - Rollback complete: Its producers may follow, unless it has passed their new values on to a stack that has failed
     result: {ref: $item.ref, succeeded: $not($isNeeded), held: $item.id}
-    Next: Does any undo wait for it?
-  - Abort undo: {like: Abort stack}
-  - Undo failed: The stacks that this one needs delete nothing
+    Next: Any rollbacks waiting?
+  - Abort rollback: {like: Abort stack}
+  - Rollback failed: The stacks that this one needs delete nothing
     like: Stack failed
-    Next: Does any undo wait for it?
-  - Does any undo wait for it?: All paths of an undo end here
-    choose: {$count($item.followers) > 0: Signal the producers to undo, else: Undo ended}
-  - Signal the producers to undo: {like: Signal followers}
-  - Undo ended: {like: Stack ended}
+    Next: Any rollbacks waiting?
+  - Any rollbacks waiting?: All paths of an undo end here
+    choose: {$count($item.followers) > 0: Signal producers to roll back, else: Rollback ended}
+  - Signal producers to roll back: {like: Signal waiting stacks}
+  - Rollback ended: {like: Stack ended}
 - Move resources back: Gives resources their earlier logical ids and stacks; only the records change
   call: save-state moveBack
 - Publish staged stacks: "Makes outputs and exports visible, except those of stacks that are undone"
@@ -434,11 +434,11 @@ steps:
   steps:
   - Which phase?: Each has its own steps
     choose: {$phase = 'recover': Recover wave, $phase = 'deploy': Deploy wave, $phase = 'restore': Restore wave,
-      $phase = 'undo': Undo wave, else: Clean up wave}
+      $phase = 'undo': Roll back wave, else: Clean up wave}
   - Recover wave: {like: Stacks of a wave, steps of: Recover stacks}
   - Deploy wave: {like: Stacks of a wave, steps of: Deploy stacks}
   - Restore wave: {like: Stacks of a wave, steps of: Restore stacks}
-  - Undo wave: {like: Stacks of a wave, steps of: Undo stacks}
+  - Roll back wave: {like: Stacks of a wave, steps of: Roll back stacks}
   - Clean up wave: {like: Stacks of a wave, steps of: Clean up stacks}
 
 # Failures.

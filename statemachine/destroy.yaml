@@ -13,8 +13,8 @@ steps:
   # `Abort all` needs a run and its stacks, and there are none yet.
   on error: {Assign: {stacks: [],
     run: {execution: $execution.Id, name: $execution.Name, operation: destroy, dryRun: false}}}
-- May the run go on?:
-  like: May the run go on?
+- Are the stacks locked?:
+  like: Are the stacks locked?
   choose: {$run.dryRun: Plan destroy}    # a dry run neither waits nor recovers
 # By the name of this state, `cdkdctl` knows that an installation has the dry run.
 - Plan destroy: "Dry run: says what a destroy would delete, retain and be refused for. No lock, nothing recorded"
@@ -27,8 +27,8 @@ steps:
   like: Prepare
   Output: {moves: $exists($response.moves)}
 - Is a move unfinished?: Its resource can be deleted in the right order only in its old stack
-  choose: {$input.moves: Take moves back, else: Destroy stacks}
-- Take moves back: Only the records change
+  choose: {$input.moves: Roll back moves, else: Destroy stacks}
+- Roll back moves: Only the records change
   call: save-state move
 
 - Destroy stacks: A stack is started as soon as all that need it are gone
@@ -37,8 +37,8 @@ steps:
   Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]"}
   steps:
   - on error: Abort stack
-  - Does it have to wait?: {like: "Does it have to wait?", choose: {else: Resolve}}
-  - Wait for its turn
+  - Any earlier stacks?: {like: "Any earlier stacks?", choose: {else: Resolve}}
+  - Wait for earlier stacks
   - Are its consumers gone?: Otherwise the stack stays
     choose: {$input.go: Resolve, else: Not started}
   - Not started
@@ -55,10 +55,10 @@ steps:
     result: {ref: $response.stack, succeeded: true, row: $response.row}
   - Abort stack
   - Stack failed
-  - Does any stack wait for it?
-  - Signal followers
+  - Any stacks waiting?
+  - Signal waiting stacks
   - Stack ended
-- Were all started?: A stack without a row was not
+- Any stacks not started?: A stack without a row was not
   choose: {$isLarge: {Assign: {phase: destroy}, Next: Next wave}, $count($notStarted) > 0: Unlock, else: Finish}
 
 - Next wave

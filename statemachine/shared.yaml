@@ -37,7 +37,7 @@ defaults:
     Output: $response
   # A step that says how a stack has ended.
   result:
-    Next: Does any stack wait for it?
+    Next: Any stacks waiting?
   Map:
     MaxConcurrency: $stacksAtOnce
     Assign: {error: $firstErrorOfStacks}
@@ -56,7 +56,7 @@ states:
 
 # ---- The beginning of a run
 
-- May the run go on?: It waits for runs that came before it, and an earlier run may have left requests without an outcome
+- Are the stacks locked?: It waits for runs that came before it, and an earlier run may have left requests without an outcome
   choose: {$input.wait > 0: Wait in line, $input.recover: Recover stacks, else: Prepare}
 - Wait in line: "The run holds no lock; the pauses grow with the time that it has waited"
   Type: Wait
@@ -115,10 +115,10 @@ states:
 
 # ---- One stack
 
-- Does it have to wait?: Only the stacks before it count, whatever the others do
-  choose: {$count($input.after) > 0: {Assign: {item: $input}, Next: Wait for its turn}}
+- Any earlier stacks?: Only the stacks before it count, whatever the others do
+  choose: {$count($input.after) > 0: {Assign: {item: $input}, Next: Wait for earlier stacks}}
   Assign: {item: $input}
-- Wait for its turn: No function runs meanwhile; the last stack before this one hands the token back
+- Wait for earlier stacks: No function runs meanwhile; the last stack before this one hands the token back
   call: save-state wait
   Resource: arn:${Partition}:states:::lambda:invoke.waitForTaskToken
   payload: {run: $run, stack: $item.ref, phase: $phase, after: $item.after, token: $states.context.Task.Token}
@@ -128,9 +128,9 @@ states:
   Output: $states.result
 - Not started: A stack before it has failed; `Unlock` unlocks it
   result: {ref: $item.ref, succeeded: false}
-- Does any stack wait for it?: All paths of a stack end here
-  choose: {$count($item.followers) > 0: Signal followers, else: Stack ended}
-- Signal followers: If they cannot be told, the whole run ends, because they would wait for ever
+- Any stacks waiting?: All paths of a stack end here
+  choose: {$count($item.followers) > 0: Signal waiting stacks, else: Stack ended}
+- Signal waiting stacks: If they cannot be told, the whole run ends, because they would wait for ever
   call: save-state signal
   payload: {run: $run, stack: $item.ref, succeeded: $result.succeeded, turn: $turn}
   on error: null

@@ -126,8 +126,8 @@ fn every_failure_under_the_lock_is_aborted() {
         "Join line",
         "Publish assets",
         "Check for changes",
-        "Survey resources",
-        "List obstacles",
+        "Read adopted resources",
+        "Check adoption",
         "Plan adoption",
         "Retain in CloudFormation",
         "Unlock",
@@ -154,7 +154,7 @@ fn every_failure_under_the_lock_is_aborted() {
                     // What fails before the turn of a stack is tried again in that turn.
                     let is_repeated =
                         ["Resolve early", "Create early"].iter().any(|step| name.starts_with(step))
-                            && next.starts_with("Wait for its turn");
+                            && next.starts_with("Wait for earlier stacks");
                     // The undo follows each restore. It tries again, and aborts if that fails too.
                     let is_left_to_undo = told && next.starts_with("Restored");
                     is_repeated

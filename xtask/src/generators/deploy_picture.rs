@@ -50,9 +50,9 @@ const IN_THE_LOOP: Row = Row {
         Shown { state: "Resolve", caption: &["resolves imports,", "plans the stack"] },
         Shown { state: "Apply", caption: &["creates, updates,", "or rolls back"] },
         Shown { state: "Publish", caption: &["publishes outputs", "and exports"] },
-        Shown { state: "Scan references at once", caption: &["refuses to delete", "what others import"] },
-        Shown { state: "Clean up at once", caption: &["deletes what the", "app no longer has"] },
-        Shown { state: "Commit at once", caption: &["saves the record,", "unlocks the stack"] },
+        Shown { state: "Check for consumers", caption: &["refuses to delete", "what others import"] },
+        Shown { state: "Delete old resources", caption: &["deletes what the", "app no longer has"] },
+        Shown { state: "Commit stack", caption: &["saves the record,", "unlocks the stack"] },
     ],
     handlers: &[
         Shown {
@@ -60,7 +60,7 @@ const IN_THE_LOOP: Row = Row {
             caption: &["saves and unlocks the stack;", "stacks that need it do not start"],
         },
         Shown {
-            state: "Abort clean-up at once",
+            state: "Abort deletes",
             caption: &["unlocks the stack, which is deployed;", "its deletes wait for the next run"],
         },
     ],

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 const ROLE: &str = "arn:aws:iam::123456789012:role/stub";
 
 /// The states with which runs and stacks take turns. A route leaves them out, and [`Run::turns`] shows what they did.
-const TURNS: &str = "May it wait in line?, Does it have to wait?, Has it started early?, May a rollback wait for it?, \
-    Wait for its turn, Are its producers applied?, Are its consumers gone?, \
-    Does any stack wait for it?, Signal followers, Stack ended, Wait for consumers, Are its consumers cleaned up?, \
-    Does any clean-up wait for it?, Signal producers, Clean-up ended";
+const TURNS: &str = "Is waiting allowed?, Any earlier stacks?, Any early creates?, Any early producers waiting?, \
+    Wait for earlier stacks, Did earlier stacks succeed?, Are its consumers gone?, \
+    Any stacks waiting?, Signal waiting stacks, Stack ended, Wait for consumers, Are its consumers cleaned up?, \
+    Any clean-ups waiting?, Signal producers, Clean-up ended";
 
 /// All state machines on an emulator of their own.
 pub struct Machines {

@@ -42,20 +42,20 @@ fn locked(stack: &str) -> Value {
     json!({"stack": stack, "region": "us-east-1", "nonce": format!("nonce of {stack}")})
 }
 
-const LOCKED: &str = "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Lock stacks, May the run go on?";
+const LOCKED: &str = "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Lock stacks, Are the stacks locked?";
 /// The first states of a run of several stacks. A single stack is not prepared.
-const HEAD: &str = "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Check for changes, \
-                    Is everything unchanged?, Lock stacks, May the run go on?, Prepare";
+const HEAD: &str = "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Check for changes, \
+                    Is everything unchanged?, Lock stacks, Are the stacks locked?, Prepare";
 const APPLY: &str = "Resolve, Anything to change?, Apply, Applied?, Is anything left to delete?, Publish, \
-                     Does the run still use it?";
+                     Delete now or later?";
 /// The states of a stack without deletes, which is committed as soon as it is applied.
 const COMMITTED: &str =
     "Resolve, Anything to change?, Apply, Applied?, Is anything left to delete?, Publish and commit";
-const AT_ONCE: &str = "Clean up at once, Cleaned up at once?, Commit at once";
-const CLEAN_UP: &str = "May it be cleaned up?, Scan references, Clean up, Cleaned up?, Commit";
-const HOLD_BACK: &str = "May it be cleaned up?, Commit";
-const ANY_HELD: &str = "Is any clean-up held?";
-const ALL_STARTED: &str = "Were all started?";
+const AT_ONCE: &str = "Delete old resources, Old resources deleted?, Commit stack";
+const CLEAN_UP: &str = "Ready to clean up?, Scan references, Clean up, Cleaned up?, Commit";
+const HOLD_BACK: &str = "Ready to clean up?, Commit";
+const ANY_HELD: &str = "Any deferred deletes?";
+const ALL_STARTED: &str = "Any stacks not started?";
 const GOOD: &str = "Finish, Did every stack succeed?, Deployed";
 const BAD: &str = "Finish, Did every stack succeed?, Deploy failed";
 
@@ -100,27 +100,27 @@ fn deploys_of_one_stack() {
                "provision cleanUp": [{"status": "more"}, {"status": "done"}]}),
         &alone(
             "Resolve, Anything to change?, Apply, Applied?, Apply, Applied?, Apply, Applied?, \
-             Is anything left to delete?, Publish, Does the run still use it?, Clean up at once, \
-             Cleaned up at once?, Clean up at once, Cleaned up at once?, Commit at once",
+             Is anything left to delete?, Publish, Delete now or later?, Delete old resources, \
+             Old resources deleted?, Delete old resources, Old resources deleted?, Commit stack",
         ),
     );
 
     // There are only deletes, then only outputs, then no changes at all.
     let publish =
-        "Resolve, Anything to change?, Is anything left to delete?, Publish, Does the run still use it?";
+        "Resolve, Anything to change?, Is anything left to delete?, Publish, Delete now or later?";
     let published = "Resolve, Anything to change?, Is anything left to delete?, Publish and commit";
     deploy(json!({"resolve": [{"applies": 0, "deletes": 2}]}), &alone(&format!("{publish}, {AT_ONCE}")));
     deploy(json!({"resolve": [{"applies": 0}]}), &alone(published));
     deploy(
         json!({"resolve": [{"outcome": "unchanged", "applies": 0}]}),
-        &alone("Resolve, Anything to change?, Does the run still use it?, Commit at once"),
+        &alone("Resolve, Anything to change?, Delete now or later?, Commit stack"),
     );
 
     // Other stacks may hold what is deleted.
     let exposed = json!([{"applies": 0, "deletes": 1, "scan": true}]);
-    deploy(json!({"resolve": exposed}), &alone(&format!("{publish}, Scan references at once, {AT_ONCE}")));
+    deploy(json!({"resolve": exposed}), &alone(&format!("{publish}, Check for consumers, {AT_ONCE}")));
     let refused =
-        format!("{publish}, Scan references at once, Abort clean-up at once, Clean-up at once failed");
+        format!("{publish}, Check for consumers, Abort deletes, Deletes failed");
     let script = json!({"resolve": exposed, "strong-ref-scan": [failure("StackHasActiveImportsError")]});
     deploy(script, &alone(&refused).replace(GOOD, BAD));
 
@@ -128,9 +128,9 @@ fn deploys_of_one_stack() {
     let run = deploy(
         json!({"save-state begin": [{"wait": 2}, {"wait": 3, "recover": true}, {}]}),
         &alone(COMMITTED).replace(
-            "Lock stacks, May the run go on?",
-            "Lock stacks, May the run go on?, Wait in line, Lock stacks, May the run go on?, Wait in line, Lock stacks, \
-             May the run go on?",
+            "Lock stacks, Are the stacks locked?",
+            "Lock stacks, Are the stacks locked?, Wait in line, Lock stacks, Are the stacks locked?, Wait in line, Lock stacks, \
+             Are the stacks locked?",
         ),
     );
     let begins = run.payloads("save-state", "begin");
@@ -185,18 +185,18 @@ fn deploys_of_one_stack() {
     // The clean-up fails, then the commit.
     let not_cleaned = |states: &str| {
         format!(
-            "{LOCKED}, Deploy stacks [Web: {states}, Abort clean-up at once, Clean-up at once failed], {ANY_HELD}, {BAD}"
+            "{LOCKED}, Deploy stacks [Web: {states}, Abort deletes, Deletes failed], {ANY_HELD}, {BAD}"
         )
     };
     let run = deploy(
         json!({"resolve": [{"deletes": 1}], "provision apply": [{"deletes": 1}], "provision cleanUp": [failed("m")]}),
-        &not_cleaned(&format!("{APPLY}, Clean up at once, Cleaned up at once?")),
+        &not_cleaned(&format!("{APPLY}, Delete old resources, Old resources deleted?")),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("ProvisioningFailed"));
     let unchanged = json!({"outcome": "unchanged", "applies": 0});
     let run = deploy(
         json!({"resolve": [unchanged], "save-state commit": [failure("StateConflict")]}),
-        &not_cleaned("Resolve, Anything to change?, Does the run still use it?, Commit at once"),
+        &not_cleaned("Resolve, Anything to change?, Delete now or later?, Commit stack"),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("StateConflict"));
     // If the commit publishes too and fails, nothing is published. So stacks that need this one are not started.
@@ -229,7 +229,7 @@ fn deploys_that_end_early() {
     assert_eq!(run.outcome.output, Some(nothing));
     let run = deploy(
         json!({"dryRun": true, "levels": levels("Db; Web Db")}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Plan",
+        "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Plan",
     );
     let stacks = json!([{"stack": "Db", "region": "us-east-1"}, {"stack": "Web", "region": "us-east-1"}]);
     assert_eq!(run.outcome.output, Some(json!({"outcome": "planned", "stacks": stacks})));
@@ -240,7 +240,7 @@ fn deploys_that_end_early() {
         json!([{"done": false, "published": 1, "skipped": 3, "left": 2}, {"published": 2, "skipped": 4}]);
     let run = deploy(
         json!({"publish": web, "publishOnly": true, "script": {"publish-assets": again}}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Publish assets, All published?, Publish assets, All published?, \
+        "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Publish assets, All published?, Publish assets, All published?, \
          Published assets",
     );
     let answer = run.outcome.output.unwrap();
@@ -254,17 +254,17 @@ fn deploys_that_end_early() {
     let run = deploy(
         json!({"publish": web, "script": {"publish-assets": [{"stacks": unpublished}]}}),
         &alone(COMMITTED)
-            .replace("What is to be done?, ", "What is to be done?, Publish assets, All published?, "),
+            .replace("Which kind of run?, ", "Which kind of run?, Publish assets, All published?, "),
     );
     let stack = &run.whole_payloads("save-state", "begin")[0]["stacks"][0];
     assert_eq!(documents(stack), "unpublished.json");
     deploy(
         json!({"publishOnly": true}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Published assets",
+        "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Published assets",
     );
     let run = deploy(
         json!({"publish": web, "script": {"publish-assets": [failure("AccessDenied")]}}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Publish assets, Explain error, Deploy failed",
+        "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Publish assets, Explain error, Deploy failed",
     );
     assert_eq!(run.outcome.error.as_deref(), Some("AccessDenied"));
 
@@ -272,7 +272,7 @@ fn deploys_that_end_early() {
     let adopted = json!([{"region": "us-east-1", "ids": ["arn"]}]);
     let run = deploy(
         json!({"cloudFormationStacks": adopted, "script": {"resolve adopt": [failure("CannotAdopt")]}}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Survey resources, All surveyed?, List obstacles, Is the adoption meant?, Plan adoption, Explain error, Deploy failed",
+        "Read assembly, Anything to deploy?, Rewrite templates, Which kind of run?, Read adopted resources, All resources read?, Check adoption, Is it a dry run?, Plan adoption, Explain error, Deploy failed",
     );
     assert_eq!(run.outcome.error.as_deref(), Some("CannotAdopt"));
     // It deletes the stacks that a run adopts once they are on record.
@@ -281,7 +281,7 @@ fn deploys_that_end_early() {
         &alone(COMMITTED)
             .replace(
                 "Lock stacks",
-                "Survey resources, All surveyed?, List obstacles, Is the adoption meant?, Plan adoption, Retain in CloudFormation, Retained?, Retain in CloudFormation, Retained?, Lock stacks",
+                "Read adopted resources, All resources read?, Check adoption, Is it a dry run?, Plan adoption, Retain in CloudFormation, Retained?, Retain in CloudFormation, Retained?, Lock stacks",
             )
             .replace("Deployed", "Delete from CloudFormation, Deleted?, Deployed"),
     );
@@ -307,7 +307,7 @@ fn deploys_that_end_early() {
     let two = levels("Db; Web Db");
     let run = deploy(
         json!({"levels": two, "script": {"save-state begin": [failure("StackLocked")]}}),
-        &HEAD.replace("May the run go on?, Prepare", "Abort all, Deploy failed"),
+        &HEAD.replace("Are the stacks locked?, Prepare", "Abort all, Deploy failed"),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("StackLocked"));
     let abort = run.payload("save-state", "abort");
@@ -340,7 +340,7 @@ fn deploys_that_end_early() {
     let run = deploy(
         json!({"levels": two, "script": {"provision apply": [{"status": null}]}}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: Resolve, Anything to change?, Apply, Applied?], Abort all, Deploy failed"
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: Resolve, Anything to change?, Apply, Applied?], Abort all, Deploy failed"
         ),
     );
     assert_eq!(run.outcome.error.as_deref(), Some("States.NoChoiceMatched"));
@@ -362,7 +362,7 @@ fn deploys_of_several_stacks() {
         "Db; Web Db, Jobs Db",
         json!({"provision apply Db": [{"deletes": 1}], "provision apply Jobs": [{"deletes": 2}]}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: {cleaned}; Web: {committed}; Jobs: {cleaned}], {ANY_HELD}, \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: {cleaned}; Web: {committed}; Jobs: {cleaned}], {ANY_HELD}, \
              {GOOD}"
         ),
     );
@@ -378,7 +378,7 @@ fn deploys_of_several_stacks() {
         "Db; Web Db; Edge Web",
         json!({"users": {"Web": ["Db"], "Edge": ["Web"]}, "resolve Web": holding, "resolve Edge": holding}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: {committed}; Web: {held}; \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: {committed}; Web: {held}; \
              Edge: {held}], {ANY_HELD}, Clean up stacks [Web: {CLEAN_UP}; \
              Edge: {CLEAN_UP}], {ALL_STARTED}, {GOOD}"
         ),
@@ -393,7 +393,7 @@ fn deploys_of_several_stacks() {
         "Db; Web Db",
         json!({"resolve Db": [{"held": true, "proxy": true}]}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: {APPLY}, Publish proxy stack, Does the run still use it?, Applied; \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: {APPLY}, Publish proxy stack, Delete now or later?, Applied; \
              Web: {committed}], {ANY_HELD}, Clean up stacks [Db: {CLEAN_UP}], {ALL_STARTED}, {GOOD}"
         ),
     );
@@ -405,7 +405,7 @@ fn deploys_of_several_stacks() {
         json!({"provision apply Db": [failed("m")], "resolve Mail": [{"deletes": 1}],
                "provision apply Mail": [{"deletes": 1}], "resolve Jobs": holding, "users": {"Jobs": ["Edge"]}}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: {failing}; Mail: {cleaned}; Web: Not started; Jobs: {held}; \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: {failing}; Mail: {cleaned}; Web: Not started; Jobs: {held}; \
              Edge: Not started], {ANY_HELD}, Clean up stacks [Jobs: {HOLD_BACK}], {ALL_STARTED}, Unlock, {BAD}"
         ),
     );
@@ -427,8 +427,8 @@ fn deploys_of_several_stacks() {
                "resolve Mail": holding, "provision apply Web": [{"deletes": 1}],
                "provision cleanUp Web": [failed("m")], "save-state abort Web": [{"outcome": "deletesPending"}]}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: {held}; Mail: {held}; Web: {APPLY}, Clean up at once, \
-             Cleaned up at once?, Abort clean-up at once, Clean-up at once failed; Jobs: {committed}], \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: {held}; Mail: {held}; Web: {APPLY}, Delete old resources, \
+             Old resources deleted?, Abort deletes, Deletes failed; Jobs: {committed}], \
              {ANY_HELD}, Clean up stacks [Mail: {CLEAN_UP}; Db: {HOLD_BACK}], {ALL_STARTED}, {BAD}"
         ),
     );
@@ -445,8 +445,8 @@ fn deploys_of_several_stacks() {
         json!({"users": {"Net": ["Db"], "Db": ["Web"]}, "resolve Net": holding, "resolve Db": holding,
                "provision cleanUp Db": [failed("m")], "save-state abort Db": [{"outcome": "deletesPending"}]}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Net: {held}; Db: {held}; \
-             Web: {committed}], {ANY_HELD}, Clean up stacks [Db: May it be cleaned up?, Scan references, Clean up, Cleaned up?, \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Net: {held}; Db: {held}; \
+             Web: {committed}], {ANY_HELD}, Clean up stacks [Db: Ready to clean up?, Scan references, Clean up, Cleaned up?, \
              Abort clean-up, Clean-up failed; Net: {HOLD_BACK}], {ALL_STARTED}, {BAD}"
         ),
     );
@@ -458,7 +458,7 @@ fn deploys_of_several_stacks() {
         json!({"provision apply Db": [failed("first")], "provision apply Jobs": [failed("second")],
                "save-state release": [failure("InternalError")]}),
         &format!(
-            "{HEAD}, What has it found?, Deploy stacks [Db: {failing}; Mail: {committed}; Web: Not started; \
+            "{HEAD}, Any moves or unchanged stacks?, Deploy stacks [Db: {failing}; Mail: {committed}; Web: Not started; \
              Jobs: {failing}], {ANY_HELD}, \
              Unlock, {BAD}"
         ),
@@ -483,13 +483,13 @@ fn deploys_of_several_stacks() {
 fn turns_and_unchanged_stacks() {
     let machines = Machines::start().unwrap();
     let deploy = |levels_: &str, script: Value, route: &str| {
-        let route = format!("{HEAD}, What has it found?, {route}");
+        let route = format!("{HEAD}, Any moves or unchanged stacks?, {route}");
         machines.check("cdkd-deploy", &json!({"levels": levels(levels_), "script": script}), &route)
     };
     let unchanged = |stack: &str| json!({"stack": stack, "region": "us-east-1", "outcome": "unchanged"});
 
     let script = json!({"resolve check": [{"unchanged": [unchanged("Db"), unchanged("Web")]}]});
-    let route = HEAD.replace("Lock stacks, May the run go on?, Prepare", GOOD);
+    let route = HEAD.replace("Lock stacks, Are the stacks locked?, Prepare", GOOD);
     let run =
         machines.check("cdkd-deploy", &json!({"levels": levels("Db; Web Db"), "script": script}), &route);
     assert_eq!(run.outcomes(), "Db unchanged, Web unchanged");
@@ -569,7 +569,7 @@ fn destroys() {
     let destroy = |levels_: &str, script: Value, route: &str| {
         machines.check("cdkd-destroy", &json!({"levels": levels(levels_), "script": script}), route)
     };
-    let head = "Lock stacks, May the run go on?, Prepare, Is a move unfinished?";
+    let head = "Lock stacks, Are the stacks locked?, Prepare, Is a move unfinished?";
     let gone = "Resolve, Scan references, Clean up, Cleaned up?, Commit";
     let good = "Finish, Did every stack succeed?, Destroyed";
     let bad = "Finish, Did every stack succeed?, Destroy failed";
@@ -587,24 +587,24 @@ fn destroys() {
         "Web",
         json!({"save-state begin": [{"wait": 2}, {}]}),
         &format!(
-            "Lock stacks, May the run go on?, Wait in line, {head}, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
+            "Lock stacks, Are the stacks locked?, Wait in line, {head}, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
         ),
     );
     destroy(
         "Web",
         json!({"save-state begin": [{"recover": true}]}),
         &format!(
-            "Lock stacks, May the run go on?, Recover stacks [Web: Recover, Recovered?, Stack recovered], \
+            "Lock stacks, Are the stacks locked?, Recover stacks [Web: Recover, Recovered?, Stack recovered], \
              Did all recover?, Prepare, Is a move unfinished?, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
         ),
     );
     destroy(
         "Web",
         json!({"resolve prepare": [{"moves": 1}]}),
-        &format!("{head}, Take moves back, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"),
+        &format!("{head}, Roll back moves, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"),
     );
 
-    let planned = "Lock stacks, May the run go on?, Plan destroy";
+    let planned = "Lock stacks, Are the stacks locked?, Plan destroy";
     let mut dry = json!({"levels": levels("Web"), "dryRun": true});
     machines.check("cdkd-destroy", &dry, planned);
     dry["script"] = json!({"resolve": [failure("InvalidState")]});
@@ -650,7 +650,7 @@ fn destroys() {
     let run = destroy(
         "Web Db; Db",
         json!({"resolve prepare": [failure("StackHasActiveImportsError")]}),
-        "Lock stacks, May the run go on?, Prepare, Abort all, Destroy failed",
+        "Lock stacks, Are the stacks locked?, Prepare, Abort all, Destroy failed",
     );
     assert_eq!(run.payload("save-state", "abort")["stacks"], json!([locked("Web"), locked("Db")]));
 }
