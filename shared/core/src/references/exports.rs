@@ -344,7 +344,7 @@ mod tests {
     use super::*;
     use crate::provider::ProviderKind;
     use crate::references::contains_name;
-    use crate::stack_plan::{Operation, Phase, Recorded, Step};
+    use crate::stack_plan::{Operation, Recorded, Step};
     use crate::state::{PendingDelete, ResourceState};
     use crate::template::{
         self, DeletionPolicy, NoImports, ParameterSources, PseudoParameters, Scope, Template,

@@ -94,10 +94,9 @@ pub(crate) fn stabilize_later(
 
 #[cfg(test)]
 mod tests {
-    use super::super::Phase;
+
     use super::*;
     use crate::provider::ProviderKind;
-    use serde_json::Value;
 
     fn step(id: &str, type_name: &str, needs: &[&str]) -> Step {
         Step {

@@ -82,8 +82,6 @@ fn with_parents(address: &ResourceAddress) -> impl Iterator<Item = ResourceAddre
 mod tests {
     use super::*;
     use crate::provider::ProviderKind;
-    use crate::stack_plan::Phase;
-    use serde_json::Value;
 
     fn step(id: &str, type_name: &str, operation: Operation) -> Step {
         Step::new("S".into(), id.into(), type_name.into(), operation, ProviderKind::CloudControl)

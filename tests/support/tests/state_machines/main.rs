@@ -106,8 +106,7 @@ fn deploys_of_one_stack() {
     );
 
     // There are only deletes, then only outputs, then no changes at all.
-    let publish =
-        "Resolve, Anything to change?, Is anything left to delete?, Publish, Delete now or later?";
+    let publish = "Resolve, Anything to change?, Is anything left to delete?, Publish, Delete now or later?";
     let published = "Resolve, Anything to change?, Is anything left to delete?, Publish and commit";
     deploy(json!({"resolve": [{"applies": 0, "deletes": 2}]}), &alone(&format!("{publish}, {AT_ONCE}")));
     deploy(json!({"resolve": [{"applies": 0}]}), &alone(published));
@@ -119,8 +118,7 @@ fn deploys_of_one_stack() {
     // Other stacks may hold what is deleted.
     let exposed = json!([{"applies": 0, "deletes": 1, "scan": true}]);
     deploy(json!({"resolve": exposed}), &alone(&format!("{publish}, Check for consumers, {AT_ONCE}")));
-    let refused =
-        format!("{publish}, Check for consumers, Abort deletes, Deletes failed");
+    let refused = format!("{publish}, Check for consumers, Abort deletes, Deletes failed");
     let script = json!({"resolve": exposed, "strong-ref-scan": [failure("StackHasActiveImportsError")]});
     deploy(script, &alone(&refused).replace(GOOD, BAD));
 
@@ -184,9 +182,7 @@ fn deploys_of_one_stack() {
 
     // The clean-up fails, then the commit.
     let not_cleaned = |states: &str| {
-        format!(
-            "{LOCKED}, Deploy stacks [Web: {states}, Abort deletes, Deletes failed], {ANY_HELD}, {BAD}"
-        )
+        format!("{LOCKED}, Deploy stacks [Web: {states}, Abort deletes, Deletes failed], {ANY_HELD}, {BAD}")
     };
     let run = deploy(
         json!({"resolve": [{"deletes": 1}], "provision apply": [{"deletes": 1}], "provision cleanUp": [failed("m")]}),

@@ -127,14 +127,14 @@ pub fn check_destroyed(key: &RecordKey, record: &Record) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::super::publish::testing::{evaluation, imports, plan, records};
     use super::*;
     use crate::provider::ProviderKind;
     use crate::references::export_state::withdraw;
     use crate::references::testing::{key, record};
-    use crate::stack_plan::{Phase, Step};
+    use crate::stack_plan::Step;
     use crate::state::ResourceState;
 
     #[test]
