@@ -8,6 +8,7 @@ use std::time::Instant;
 use cdkd_test_support::{Json, LocalAws, Options, workspace};
 use serde_json::{Value, json};
 
+use super::requests::depends_on_clock;
 use crate::bench::app::{App, deploy_command, deploy_seconds, parameters, time};
 use crate::bench::{Row, local_aws, model_durations};
 
@@ -40,6 +41,9 @@ pub(crate) struct Bill {
     /// The requests to all services, and the executions that were counted.
     pub(crate) requests: f64,
     pub(crate) executions: Vec<String>,
+    /// The requests to all services, without those whose number depends on the clock. All benchmarks of requests count in this way.
+    steady_requests: f64,
+    /// The requests to S3 that have a price, by their kinds.
     writes: f64,
     reads: f64,
 }
@@ -58,7 +62,7 @@ impl Bill {
             Row::new(name, self.dollars() * 100.0, "cents"),
             Row::new("  transitions", self.transitions, ""),
             Row::new("  functions", self.seconds * GIGABYTES, "GB-s"),
-            Row::new("  requests to S3", self.writes + self.reads, ""),
+            Row::new("  requests", self.steady_requests, ""),
         ]
     }
 
@@ -118,6 +122,7 @@ pub(crate) fn bill(
     // The log keeps only the last requests of a large run, but their numbers go on.
     let log = proxy.log(mark);
     bill.requests = log.last().and_then(|last| u32::try_from(last.seq - mark).ok()).map_or(0.0, f64::from);
+    bill.steady_requests = log.iter().filter(|request| !depends_on_clock(request)).map(|_| 1.0).sum();
     for request in
         log.iter().filter(|request| request.service == "s3" && !request.operation.starts_with("Delete"))
     {
