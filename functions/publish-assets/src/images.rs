@@ -222,14 +222,19 @@ impl<'a> Images<'a> {
         // The semaphore is never closed.
         let _permit = self.archives.acquire().await;
         let mut reader = ArchiveReader::open(self.publishing, held).await?;
+        let name_image = |error: Error| {
+            let message =
+                format!("the `TarballImageAsset` `{}` cannot be published: {}", image.title, error.message());
+            error.with_message(message)
+        };
         let mut scan = Scan::default();
         while let Some(range) = scan.wanted() {
             if self.publishing.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
-            scan.supply(&reader.read(range).await?)?;
+            scan.supply(&reader.read(range).await?).map_err(name_image)?;
         }
-        let manifest = scan.image()?;
+        let manifest = scan.image().map_err(name_image)?;
         let archive = Archive { images: self, registry, held, repository: &image.name.repository };
         let blobs = archive.upload(&manifest).await?;
         Ok(archive.manifest(&manifest, &blobs, Some(&image.name.tag)).await?.digest)

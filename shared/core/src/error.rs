@@ -254,6 +254,29 @@ codes! {
     CloudFormation: Service,
 }
 
+impl Code {
+    /// Returns what to do about an error that has no hint of its own, if that is the same for all errors of this code.
+    pub const fn default_hint(self) -> Option<&'static str> {
+        match self {
+            Self::InternalError | Self::Unhandled => Some(
+                "this is a fault in cdkd, not in your app; try again, and report it as a bug if it \
+                 repeats",
+            ),
+            Self::Throttled => Some("AWS is limiting the rate of requests; wait a minute, and try again"),
+            Self::ServiceUnavailable | Self::EarlierInvocationAlive => {
+                Some("this is usually temporary; try again in a few minutes")
+            }
+            Self::StateConflict | Self::RunDocumentChanged => {
+                Some("try again when nothing else is working on these stacks")
+            }
+            Self::InvalidAssembly => {
+                Some("synthesize the app again into an empty folder, and use that output unchanged")
+            }
+            _ => None,
+        }
+    }
+}
+
 /// The place in the user's documents that an error is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TemplateLocation {
@@ -364,7 +387,7 @@ impl From<&Error> for Cause {
         Self {
             code: error.0.code.name().to_owned(),
             message: error.message_with_place(),
-            hint: error.0.hint.clone(),
+            hint: error.shown_hint().map(str::to_owned),
             details,
         }
     }
@@ -508,7 +531,7 @@ impl Error {
                 }
                 error
             }
-            _ => Self::new(Code::InternalError, "a function failed without a documented cause")
+            _ => Self::new(Code::InternalError, "one of cdkd's Lambda functions failed without saying why")
                 .detail("cause", cause.clone()),
         }
     }
@@ -566,6 +589,10 @@ impl Error {
         self.0.combined = combined;
     }
 
+    fn shown_hint(&self) -> Option<&str> {
+        self.hint_text().or(self.code().default_hint())
+    }
+
     fn message_with_place(&self) -> String {
         match &self.0.place {
             // The message of a combined error already contains the place of its first error.
@@ -579,7 +606,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.0.code.name(), self.message_with_place())?;
-        if let Some(hint) = &self.0.hint {
+        if let Some(hint) = self.shown_hint() {
             write!(f, "\nhint: {hint}")?;
         }
         Ok(())
@@ -623,6 +650,16 @@ mod tests {
             })
         );
         assert_eq!(Error::from_cause(&cause).cause(), cause);
+    }
+
+    #[test]
+    fn a_temporary_fault_says_to_try_again_unless_it_has_its_own_hint() {
+        let throttled = Error::new(Code::Throttled, "m");
+        assert!(Cause::from(&throttled).hint.unwrap().ends_with("try again"));
+        assert!(throttled.to_string().ends_with("try again"));
+
+        assert_eq!(throttled.hint("h").cause()["hint"], "h");
+        assert_eq!(Cause::from(&Error::new(Code::InvalidTemplate, "m")).hint, None);
     }
 
     #[test]

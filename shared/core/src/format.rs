@@ -4,6 +4,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error};
+use crate::next_command::NextCommand;
 
 /// A document that outlives the version of cdkd which has written it.
 pub trait Format {
@@ -25,14 +26,17 @@ impl Unreadable {
         match self {
             Self::Newer(version) => Error::new(
                 Code::UnsupportedStateVersion,
-                format!("{document} has format version {version}, which a later version of cdkd has written"),
+                format!(
+                    "{document} was written by a newer version of cdkd (format version {version}), so \
+                     this version cannot read it"
+                ),
             )
-            .hint("upgrade this installation"),
+            .hint(format!("upgrade this installation with {}", NextCommand::upgrade())),
             // The text of the parser may quote values, so only the place is reported.
             Self::Malformed(error) => Error::new(
                 Code::InvalidState,
                 format!(
-                    "{document} does not have the documented form (line {}, column {})",
+                    "{document} is damaged, so cdkd cannot read it (line {}, column {})",
                     error.line(),
                     error.column()
                 ),

@@ -111,7 +111,7 @@ impl fmt::Display for Reason {
                 write!(f, "may change with `{address}.{attribute}`")
             }
             Reason::Parameter { token } => write!(f, "known after `{token}` is read"),
-            Reason::Unwritten { name } => write!(f, "known after the parameter `{name}` of SSM is written"),
+            Reason::Unwritten { name } => write!(f, "known after the SSM parameter `{name}` is written"),
             Reason::Other(text) => f.write_str(text),
         }
     }
@@ -479,7 +479,8 @@ impl Node {
     /// Reads [`Node::to_document`] back.
     pub fn from_document(document: &Value) -> Result<Self> {
         let bad = || {
-            Error::new(Code::InvalidState, "a value in a plan or journal does not have the documented form")
+            Error::new(Code::InvalidState, "cdkd cannot read a value that it stored during a deploy")
+                .hint("try again, and report it as a bug if it repeats")
         };
         Ok(match document {
             Value::Array(items) => {

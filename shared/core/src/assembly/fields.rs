@@ -140,8 +140,12 @@ pub(super) fn parse_json(bytes: &[u8], code: Code, document: &str) -> Result<Val
     if bytes.len() as u64 > MAX_DOCUMENT_BYTES {
         return Err(Error::new(
             Code::AssemblyTooLarge,
-            format!("{document} has {} bytes; a document may have at most {MAX_DOCUMENT_BYTES}", bytes.len()),
-        ));
+            format!(
+                "{document} has {} bytes; a template or manifest may have at most {MAX_DOCUMENT_BYTES}",
+                bytes.len()
+            ),
+        )
+        .hint("split the app into smaller stacks or stages"));
     }
     json::read(bytes).map_err(|fault| match fault {
         Fault::TooDeep => Error::new(code, json::too_deep(document)),

@@ -228,9 +228,9 @@ impl DeployInput {
             _ => {
                 let message =
                     format!("{DEPLOY} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`");
-                return Err(Error::new(Code::InvalidInput, message).hint(
-                    "use only one of them in a run, because each selects the stacks in a different way",
-                ));
+                return Err(
+                    Error::new(Code::InvalidInput, message).hint("use only one of them in an execution")
+                );
             }
         };
 
@@ -257,7 +257,7 @@ impl DeployInput {
         if !input.forget.is_empty() && input.source != AssemblySource::Records {
             let message = format!("{DEPLOY} has `forget` without `redeploy`");
             return Err(Error::new(Code::InvalidInput, message)
-                .hint("add `\"redeploy\": true`, and leave out `assembly`: nothing else is changed"));
+                .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
 
         if let AssemblySource::Upload(_) = input.source {
@@ -269,7 +269,9 @@ impl DeployInput {
         }
         if input.import_existing_resources {
             let message = format!("{DEPLOY} has `importExistingResources`, but no `assembly`");
-            return Err(Error::new(Code::InvalidInput, message));
+            return Err(
+                Error::new(Code::InvalidInput, message).hint("add `assembly`, or leave the field out")
+            );
         }
         if input.options.publish_only {
             let message = format!("{DEPLOY} has `options.publishOnly`, but no `assembly`");
@@ -290,8 +292,11 @@ fn check_app(given: &StartDeploy) -> Result<()> {
         return Err(forms::DEPLOY.wrong_field("appName", "at most 128 letters, digits and `-_./@`"));
     }
     if given.prune && (given.app_name.is_none() || given.assembly.is_none()) {
-        return Err(Error::new(Code::InvalidInput, "only the deploy of an app with a name can prune stacks")
-            .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`; cdkd never guesses to which app a stack belongs"));
+        return Err(Error::new(
+            Code::InvalidInput,
+            "`--prune` needs an app with a name, so that cdkd knows which deployed stacks belong to it",
+        )
+        .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`"));
     }
     given.expire_in.as_deref().map(Expiry::parse).transpose()?;
     given.rollback_triggers.as_ref().map_or(Ok(()), RollbackTriggers::check)
@@ -387,7 +392,8 @@ impl StackValues {
             .filter(|key| *key != ALL_STACKS)
             .find(|key| !selection.stacks.iter().any(|stack| stack.names().contains(&key.as_str())));
         let Some(key) = unknown else { return Ok(()) };
-        let message = format!("the input has {label} for stack `{key}`, which this run does not deploy");
+        let message =
+            format!("the input has {label} for stack `{key}`, which is not among the stacks to deploy");
         Err(Error::new(code, message)
             .detail("stack", key.as_str())
             .hint("remove them, or deploy that stack too")
@@ -502,7 +508,7 @@ fn check_options(options: &Options) -> Result<()> {
     }
     if options.fail && !options.dry_run {
         return refuse(
-            "`options.fail` without `options.dryRun`: only a plan fails because of changes",
+            "`options.fail` without `options.dryRun`: `fail` applies only to a dry run",
             "add `\"dryRun\": true`, or leave `fail` out",
         );
     }

@@ -147,7 +147,10 @@ impl AssemblyReader {
     /// missing, and with `AssemblyTooLarge`.
     pub fn supply(&mut self, path: &str, document: Option<Vec<u8>>) -> Result<()> {
         let Some(purpose) = self.needed.shift_remove(path) else {
-            return Err(Error::new(Code::InternalError, format!("`{path}` was supplied, but is not needed")));
+            return Err(Error::new(
+                Code::InternalError,
+                format!("cdkd read `{path}` from the cloud assembly, but did not expect that file"),
+            ));
         };
         let bytes = match (document, &purpose) {
             (Some(bytes), Purpose::Template { name, .. }) => yaml::to_json(to_utf8(bytes))
@@ -169,10 +172,11 @@ impl AssemblyReader {
             return Err(Error::new(
                 Code::AssemblyTooLarge,
                 format!(
-                    "the documents of the selected stacks have more than {MAX_TOTAL_DOCUMENT_BYTES} bytes"
+                    "the templates and manifests of the selected stacks have more than \
+                     {MAX_TOTAL_DOCUMENT_BYTES} bytes, which is cdkd's limit"
                 ),
             )
-            .hint("deploy fewer stacks in one run"));
+            .hint("deploy fewer stacks at a time"));
         }
         match purpose {
             Purpose::Manifest(folder) => self.add_manifest(folder, &bytes)?,
@@ -195,7 +199,10 @@ impl AssemblyReader {
     /// or metadata.
     pub fn finish(self) -> Result<Selection> {
         let (Some(selector), true) = (&self.selector, self.needed.is_empty()) else {
-            return Err(Error::new(Code::InternalError, "the assembly has not been read to its end"));
+            return Err(Error::new(
+                Code::InternalError,
+                "cdkd used the cloud assembly before it had read all of it",
+            ));
         };
         let selected: Vec<&AssemblyStack> =
             selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
@@ -253,8 +260,8 @@ impl AssemblyReader {
                 return Err(Error::new(
                     Code::InvalidAssembly,
                     format!(
-                        "artifact `{id}` names the nested assembly `{inner}`, which is a part of the \
-                         assembly already"
+                        "the cloud assembly lists the nested assembly `{inner}` twice, the second time \
+                         as artifact `{id}`"
                     ),
                 ));
             }
@@ -264,8 +271,12 @@ impl AssemblyReader {
         if self.manifests.len() + self.needed.len() > MAX_MANIFESTS {
             return Err(Error::new(
                 Code::AssemblyTooLarge,
-                format!("the assembly has more than {MAX_MANIFESTS} nested assemblies"),
-            ));
+                format!(
+                    "the app has more than {MAX_MANIFESTS} nested assemblies (stages), which is cdkd's \
+                     limit"
+                ),
+            )
+            .hint("synthesize only the stages that you deploy"));
         }
         Ok(())
     }
@@ -603,7 +614,7 @@ fn check_annotations(errors: &[String]) -> Result<()> {
         Code::AssemblyHasErrors,
         format!("the app reported errors during synthesis: {first}{more}"),
     )
-    .hint("correct these errors in the app, or deploy other stacks of the assembly")
+    .hint("correct these errors in the app, or select only stacks without errors")
     .detail("errors", shown))
 }
 

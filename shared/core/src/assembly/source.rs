@@ -71,6 +71,9 @@ pub fn assembly_not_found(address: &str) -> Error {
         Code::AssemblyNotFound,
         format!("there is no assembly at `{address}`, or cdkd may not read it"),
     )
-    .hint("upload the content of `cdk.out` there, as a zip or as a prefix that ends with `/`")
+    .hint(
+        "check the address, and that cdkd's roles may read the bucket; upload the content of `cdk.out` \
+         as a zip, or under a prefix that ends with `/`",
+    )
     .detail("assembly", address)
 }

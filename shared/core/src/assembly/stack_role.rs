@@ -25,8 +25,9 @@ impl SelectedStack {
         let of_bootstrap = format!("**:role/cdk-*-cfn-exec-role-{}-{}", self.account, self.region);
         (!glob_matches(&of_bootstrap, &named)).then(|| {
             format!(
-                "stack `{}` is deployed with the role of cdkd, which may have more permissions than its own role \
-                 {named}: add that role to the parameter `StackRoles` of the installation",
+                "stack `{}` is deployed with the role of cdkd, not with its own execution role {named}, \
+                 and may get more permissions. To use its own role, add that to the parameter \
+                 `StackRoles` of cdkd's installation",
                 self.name
             )
         })

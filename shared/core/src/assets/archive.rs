@@ -96,8 +96,11 @@ impl Writer {
     /// Returns the local header of a file (section 4.3.7).
     pub fn header(&mut self, name: &str, mode: u32, content: Content) -> Result<(Vec<u8>, OpenFile)> {
         let name_len = u16::try_from(name.len()).map_err(|_| {
-            Error::new(Code::InvalidAssembly, format!("a path of {} bytes is too long for a zip", name.len()))
-                .hint("give the file a shorter path")
+            Error::new(
+                Code::InvalidAssembly,
+                format!("a file in an asset has a path of {} bytes, which is too long for a zip", name.len()),
+            )
+            .hint("give the file a shorter path")
         })?;
         let mut record = Vec::with_capacity(50 + name.len());
         let (flags, method, crc32, compressed, size) = header_fields(name.as_bytes(), content);

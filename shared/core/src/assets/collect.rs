@@ -117,7 +117,7 @@ pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
         let has_same_source = earlier.path == file.path && earlier.packaging == file.packaging;
         if !has_same_source && !is_content_addressed(&file.key) {
             let message = format!(
-                "`{}` and `{}` are both to be published as `{}` in bucket `{}`",
+                "the assets `{}` and `{}` differ, but are both to be published as `{}` in bucket `{}`",
                 earlier.name, file.name, file.key, file.bucket
             );
             let hint = "give one of them another object key, or leave the key out, so that CDK uses a hash of the content";

@@ -157,7 +157,9 @@ impl Scan {
                 document.extend_from_slice(bytes);
                 self.documents += document.len();
                 if self.documents > MAX_DOCUMENTS {
-                    return Err(too_large(&format!("more than {MAX_DOCUMENTS} bytes of documents")));
+                    return Err(too_large(&format!(
+                        "more than {MAX_DOCUMENTS} bytes of manifests and other metadata"
+                    )));
                 }
                 let next = Next::Header(end(&content));
                 let file = ArchivedFile { content, compression: Compression::None, document: Some(document) };
@@ -206,7 +208,7 @@ impl Scan {
 
         if is_extension {
             if size > MAX_DOCUMENT {
-                return Err(damaged("has a file name of megabytes"));
+                return Err(damaged("has a file name that is too long"));
             }
             return Ok(Next::Extension(kind, content));
         }
@@ -338,7 +340,10 @@ impl Scan {
         let is_plain_layer =
             media_type.rsplit('.').next() == Some("tar") && file.compression == Compression::None;
         if descriptor["size"].as_u64() != Some(file.content.end - file.content.start) {
-            return Err(damaged(&format!("has `{}` with another size than stated", path_of(descriptor))));
+            return Err(damaged(&format!(
+                "has `{}` with another size than its manifest states",
+                path_of(descriptor)
+            )));
         }
         let digest = descriptor["digest"].as_str().map(str::to_owned);
         Ok(Some(Blob {
@@ -353,7 +358,8 @@ impl Scan {
     fn declared(&self, image: &Value) -> Result<Manifest> {
         let file = |name: &Value| {
             let name = name.as_str().unwrap_or_default();
-            self.file(name).ok_or_else(|| damaged(&format!("names `{name}`, which it does not have")))
+            self.file(name)
+                .ok_or_else(|| damaged(&format!("lacks the file `{name}`, which its manifest lists")))
         };
         let config = file(&image["Config"])?;
         let configuration = config.document.as_deref().unwrap_or_default();
@@ -373,7 +379,9 @@ impl Scan {
         for layer in layers {
             let layer = file(layer)?;
             if layer.compression == Compression::Zstandard {
-                return Err(damaged("has layers in Zstandard, which only the OCI image layout allows"));
+                return Err(damaged(
+                    "has layers compressed with Zstandard, which only the OCI image layout allows",
+                ));
             }
             blobs.push(Blob {
                 content: layer.content.clone(),
@@ -505,13 +513,15 @@ fn normalized(folder: &str, path: &str) -> String {
 }
 
 fn damaged(why: &str) -> Error {
-    Error::new(Code::InvalidAssembly, format!("the archive of the image {why}"))
-        .hint("write it with `docker save`, and upload it as it is")
+    Error::new(Code::InvalidAssembly, format!("its tar file {why}"))
+        .hint("create the file again with `docker save IMAGE -o FILE`, and synthesize the app again")
 }
 
 fn too_large(excess: &str) -> Error {
-    Error::new(Code::AssetTooLarge, format!("the archive of the image has {excess}"))
-        .hint("save only the image that the app uses")
+    Error::new(Code::AssetTooLarge, format!("its tar file has {excess}")).hint(
+        "create the file with `docker save IMAGE -o FILE` for this one image, and synthesize the app \
+         again",
+    )
 }
 
 #[cfg(test)]
@@ -725,7 +735,7 @@ mod tests {
         let without_layers =
             archive(&[("index.json", Content(index.as_bytes())), (&name, Content(&manifest))]);
         let table: &[(&[u8], &str)] = &[
-            (&whole, "`gone.tar`, which it does not have"),
+            (&whole, "lacks the file `gone.tar`"),
             (&whole[..513], "ends in the middle of a file"),
             (&[7; 1024], "is not a tar file"),
             (b"", "has no image"),

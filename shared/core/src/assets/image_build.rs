@@ -77,7 +77,10 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
             option("--build-context", &format!("{name}={place}"));
         } else {
             refuse(
-                format!("its build context `{name}` is a folder of the machine that synthesized the app"),
+                format!(
+                    "its build context `{name}` is a folder of the machine that synthesized the app, and \
+                     cdkd builds images in CodeBuild"
+                ),
                 "copy the files into the folder of the Dockerfile, or name an image or a repository as the context",
             );
         }
@@ -85,7 +88,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
     for output in &build.outputs {
         if !["type=docker", "type=image", "type=registry"].contains(&output.as_str()) {
             refuse(
-                format!("the output `{output}` is not an image in a registry"),
+                format!("the output `{output}` is not an image in a registry, and cdkd builds nothing else"),
                 "remove `outputs` from the asset",
             );
         }
@@ -99,9 +102,9 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
                 secrets.push((variable, reference));
             }
             None => refuse(
-                format!("its build secret `{id}` is on the machine that publishes it, or may not be read"),
-                "put it into Secrets Manager under a name that begins with `cdkd-build/`, and refer to it with \
-                 `{{resolve:secretsmanager:cdkd-build/…}}`",
+                format!("cdkd builds images in CodeBuild, which cannot read its build secret `{id}`"),
+                "put the secret into Secrets Manager under a name that begins with `cdkd-build/`, and \
+                 refer to it with `{{resolve:secretsmanager:cdkd-build/…}}`",
             ),
         }
     }

@@ -37,7 +37,7 @@ impl StorageInfo {
                 Code::InternalError,
                 format!("the response of `cdkd-bootstrap` cannot be read: {error}"),
             )
-            .hint("use the `cdkdctl` of the version that is installed")
+            .hint("use the same version of `cdkdctl` as the installation of cdkd has")
         })
     }
 }

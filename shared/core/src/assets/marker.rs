@@ -54,11 +54,15 @@ impl Marker {
     /// Fails with `InvalidBootstrapMarker`.
     pub fn parse(bytes: &[u8], region: &Region) -> Result<Self> {
         let restore_hint = format!(
-            "restore an earlier version of the object, or delete it and run {} with the names that it had",
+            "restore an earlier version of that object; or delete it, and run {} with the same bucket \
+             and repository names as before",
             NextCommand::bootstrap(Some(region.as_str()))
         );
         let invalid_marker = |problem: &str| {
-            let message = format!("the marker of {region} in the state bucket {problem}");
+            let message = format!(
+                "`{}` in cdkd's state bucket, which names the asset storage of {region}, {problem}",
+                key(region)
+            );
             Error::new(Code::InvalidBootstrapMarker, message)
                 .detail("region", region.as_str())
                 .detail("key", key(region))
@@ -70,10 +74,10 @@ impl Marker {
             Some(Some(version)) if version <= SUPPORTED_VERSION => {}
             Some(Some(version)) => {
                 return Err(invalid_marker(&format!(
-                    "has version {version} of asset support, but this cdkd supports only version \
-                     {SUPPORTED_VERSION}"
+                    "was written by a newer cdkd: it has version {version} of asset support, but this \
+                     cdkd supports only version {SUPPORTED_VERSION}"
                 ))
-                .hint("upgrade cdkd"));
+                .hint(format!("upgrade cdkd with {}", NextCommand::upgrade())));
             }
             _ => return Err(invalid_marker("has no `assetSupportVersion`")),
         }
@@ -124,7 +128,10 @@ pub fn check_not_reserved(storage: &Storage, reserved: &[String]) -> Result<()> 
     }
     Err(Error::new(
         Code::InvalidInput,
-        format!("`{}` cannot be used for assets, because cdkd stores other data there", storage.bucket),
+        format!(
+            "`{}` cannot be used for assets, because cdkd stores other data in that bucket",
+            storage.bucket
+        ),
     )
     .hint("leave `--asset-bucket` out, and cdkd creates a bucket"))
 }
@@ -147,11 +154,14 @@ pub fn choose_storage(
         {
             (Some(requested), Some(known)) if requested != known => Err(Error::new(
                 Code::InvalidInput,
-                format!("`{field}` is `{requested}`, but the assets of {region} are in `{known}`"),
+                format!(
+                    "the assets of {region} are in `{known}` already, so `{requested}` cannot be used \
+                     (`{field}`)"
+                ),
             )
             .hint(format!(
-                "leave `{field}` out; to use another name, first destroy the storage of the region with \
-                 {{\"action\": \"destroy\", \"region\": \"{region}\"}}"
+                "leave the name out; to change it, first delete the region's asset storage with {}",
+                NextCommand::destroy_bootstrap(region.as_str())
             ))),
             (_, Some(known)) => Ok(known.to_owned()),
             (Some(requested), None) => Ok(requested.to_owned()),

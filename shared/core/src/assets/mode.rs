@@ -27,8 +27,8 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
     }
     let Some(bytes) = cdk_json else { return Ok(false) };
     let invalid_file = |problem: &str| {
-        Error::new(Code::InvalidAssembly, format!("`{CDK_JSON}` at the root of the upload {problem}"))
-            .hint("give `true` or `false` as `context.cdkd.useCdkBootstrapAssets`, or leave the file out")
+        Error::new(Code::InvalidAssembly, format!("`{CDK_JSON}` in the uploaded cloud assembly {problem}"))
+            .hint("make the file valid JSON, with `true` or `false` as `context.cdkd.useCdkBootstrapAssets`")
     };
     let file: Value =
         serde_json::from_slice(&to_utf8(bytes.to_vec())).map_err(|_| invalid_file("is not JSON"))?;
@@ -45,9 +45,9 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
 /// Returns the notice for a region whose assets `cdk gc` may delete (requirement A22).
 pub fn gc_notice(region: &Region) -> String {
     format!(
-        "assets of {region} are in the storage of `cdk bootstrap`, where `cdk gc` deletes what no \
-         CloudFormation stack uses: run {} to create storage of cdkd's own, or \
-         add `--no-assets` to keep them there",
+        "assets of {region} are in the storage of `cdk bootstrap`, where `cdk gc` may delete them, \
+         because it sees only CloudFormation stacks. Run {} to create cdkd's own storage, or add \
+         `--no-assets` to accept that",
         NextCommand::bootstrap(Some(region.as_str()))
     )
 }
@@ -63,8 +63,9 @@ pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t 
         templates.filter_map(|template| serde_json::from_slice(template).ok()).map(of_template).sum();
     (count > 0).then(|| {
         format!(
-            "{key} has {} to the storage of `cdk bootstrap`, which its next deploy moves to that of cdkd: deploy it before \
-             anybody runs `cdk gc`",
+            "{key} has {} to the storage of `cdk bootstrap`, where `cdk gc` no longer sees that the \
+             assets are in use. A deploy moves them to cdkd's storage, so deploy it before anybody runs \
+             `cdk gc`",
             several(count, "reference")
         )
     })

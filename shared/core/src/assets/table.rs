@@ -129,11 +129,15 @@ impl Finding {
         let path = place.path.join(".");
         Error::new(
             Code::UnrewrittenAssetReference,
-            format!("the value still names `{}`, but the assets are in `{}`", self.from, self.to),
+            format!(
+                "cdkd publishes assets to `{1}`, but could not rewrite a value of the template that \
+                 still names `{0}`",
+                self.from, self.to
+            ),
         )
         .hint(
-            "write the reference as one string, `Fn::Sub` or `Fn::Join`, or take it from the asset; to use the \
-             storage of `cdk bootstrap`, deploy with `\"options\": {\"useCdkBootstrapAssets\": true}`",
+            "take the name from the asset, as in `asset.s3BucketName`; or deploy with \
+             `--use-cdk-bootstrap-assets` (`useCdkBootstrapAssets`) to keep the assets in CDK's storage",
         )
         .place(&place)
         .detail("path", path)

@@ -51,7 +51,11 @@ pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
     let mut warnings: Vec<String> =
         named.map(|path| format!("{}, which is ignored", form.unknown(path))).collect();
     if check.ignored.len() > NAMED {
-        warnings.push(format!("{} has {} unknown fields in all", form.name, check.ignored.len()));
+        warnings.push(format!(
+            "{} has {} unknown fields in all, which are ignored",
+            form.name,
+            check.ignored.len()
+        ));
     }
     Ok(warnings)
 }
@@ -127,7 +131,8 @@ impl<'a> Check<'a> {
             self.refused.push(refusal("").hint(format!("did you mean `{meant}`?{place}")));
         } else if wants_dry_run && !self.form.only_reads && self.meant("dryRun").is_none() {
             self.refused.push(
-                refusal(": there is no dry run of this").hint("leave the field out to make real changes"),
+                refusal(": this action has no dry run, so nothing was done")
+                    .hint("leave the field out to make real changes"),
             );
         } else {
             self.search(path, value);

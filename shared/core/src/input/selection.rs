@@ -31,7 +31,7 @@ impl Selection {
         let known: BTreeSet<&str> = stacks.map(|key| key.stack.as_str()).collect();
         let missing = self.stacks.iter().filter(|stack| !known.contains(stack.as_str()));
         let errors = missing.map(|stack| {
-            let error = Error::new(Code::StackNotFound, format!("nothing is stored for a stack `{stack}`"));
+            let error = Error::new(Code::StackNotFound, format!("cdkd has no stack `{stack}`"));
             error
                 .hint(format!(
                     "{} lists the deployed stacks; for a nested stack, name its root stack",

@@ -112,7 +112,7 @@ impl<'d> Deploy<'d> {
         };
 
         let Some((_, resource)) = self.tree.resource(address) else {
-            let message = format!("the plan has a step for `{address}`, the template does not");
+            let message = format!("the plan includes `{address}`, but the template does not");
             return Err(Error::new(Code::InternalError, message));
         };
         let is_nested_stack = self.tree.stack(&address.nested_stack()).is_ok();
@@ -330,10 +330,11 @@ impl<'d> Deploy<'d> {
         let is_planned = step.operation == Operation::Replace || step.may_replace || is_made_again;
         if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
-                "`{}` ({}) would have to be replaced, which the plan did not show",
+                "`{}` ({}) would have to be replaced, which the plan did not show, so cdkd did not \
+                 replace it",
                 step.address, step.type_name
             );
-            let hint = "give the resource another logical id if it may be replaced";
+            let hint = "undo the change in the app; to replace the resource, give it another logical id";
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint(hint)
                 .detail("logicalId", &step.address));
@@ -398,8 +399,8 @@ impl<'d> Deploy<'d> {
         let mut state = target.noted(state);
         state.note_failed_undo(&engine.settings.budget.nonce);
         let message = format!(
-            "possible changes of an earlier deploy could not be undone: {}; each deploy tries again until you give \
-             the resource another logical id",
+            "an earlier deploy failed and may have changed this resource, and that could not be undone: \
+             {}. Each deploy tries again; to replace the resource instead, give it another logical id",
             error.message()
         );
         engine.log.warn(target.address, message);

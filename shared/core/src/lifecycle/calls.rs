@@ -399,7 +399,10 @@ impl Engine<'_> {
             };
             self.log.warn(
                 address,
-                format!("cdkd could not confirm whether `{address}` was created, so there may be an unmanaged resource {sign}"),
+                format!(
+                    "cdkd could not confirm whether `{address}` was created; look for an unmanaged \
+                     resource {sign}, and delete it if there is one"
+                ),
             );
             return Ok(Err(refused));
         }

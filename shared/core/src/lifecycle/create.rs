@@ -338,8 +338,8 @@ impl Engine<'_> {
                     // Without a name in common, it can wait for the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
-                            "an earlier deploy left a resource with this name: delete it yourself, \
-                            or choose another name",
+                            "an earlier deploy left a resource with this name, and cdkd could not delete \
+                             it: delete it yourself, or choose another name",
                         ));
                     }
                 }

@@ -141,7 +141,10 @@ impl Engine<'_> {
         PhysicalResource { type_name, identifier, .. }: &PhysicalResource,
         why: &str,
     ) {
-        let warning = format!("the {type_name} `{identifier}` of `{logical_id}` stays in AWS, because {why}");
+        let warning = format!(
+            "the {type_name} `{identifier}` of `{logical_id}` stays in AWS, because {why}; delete it \
+             yourself if nothing needs it"
+        );
         self.log.warn(logical_id, warning);
     }
 

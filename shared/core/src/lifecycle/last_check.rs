@@ -17,11 +17,15 @@ pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
     }
 
     let id = &request.address;
-    let message =
-        format!("`{id}` would receive cdkd's placeholder for a secret instead of the secret's value");
+    let message = format!(
+        "`{id}` uses a secret in a place where cdkd cannot fill in the secret's value, so the change was \
+         not sent to AWS"
+    );
     Err(Error::new(Code::IntrinsicResolutionRefusalError, message)
-        .hint("a secret cannot be part of a key, and resources that CloudFormation provisions need it in Secrets \
-            Manager; pass it as a value, with a dynamic reference")
+        .hint(
+            "use the secret only as a property's value, not in a key, and as a dynamic reference to \
+             Secrets Manager in this account and region",
+        )
         .detail("logicalId", id))
 }
 

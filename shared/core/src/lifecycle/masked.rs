@@ -80,13 +80,7 @@ impl Deploy<'_> {
         if step.operation == Operation::Replace {
             return Ok(());
         }
-        refuse_loss(
-            step,
-            target,
-            &state,
-            &unknown,
-            "cdkd cannot determine from AWS or from the secret whether it has changed",
-        )?;
+        refuse_loss(step, target, &state, &unknown, "cdkd cannot determine whether it has changed")?;
         if !step.may_replace {
             refuse_loss(step, target, &state, &different, "its change was detected only during the deploy")?;
         }
@@ -257,9 +251,9 @@ pub(super) fn keep_snapshots_current(
 
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     format!(
-        "{} of `{address}` is treated as unchanged, because an earlier scrub may have replaced this value in the \
-         state with a reference to a secret; if you replaced that reference in the app yourself, change the \
-         resource once more",
+        "{} of `{address}` is treated as unchanged, because `cdkdctl scrub` may have replaced its stored \
+         value with a reference to a secret. If you did change this value in the app, change the \
+         resource once more to apply it",
         name_values(&[pointer.to_owned()])
     )
 }
@@ -314,13 +308,13 @@ fn refuse_loss(
 
     let id = target.address;
     let message = format!(
-        "{} of `{id}` ({}) is masked or refers to a secret, and {why}; a change would {loss}",
+        "{} of `{id}` ({}) is treated as a secret, and {why}; a change would {loss}, so cdkd stopped",
         name_values(pointers),
         target.type_name()
     );
     let hint = format!(
-        "to keep the value, set the app and the secret to the deployed value, or make the custom resource that \
-         returns it run again; to allow the replacement, add `--recreate {id}`"
+        "to keep the resource, set the value in the app and in the secret to the deployed one (if a \
+         custom resource returns it, update that too); to allow the replacement, add `--recreate {id}`"
     );
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
 }

@@ -60,7 +60,10 @@ impl Engine<'_> {
             Attempt::Impossible(reason) => reason,
         };
         if route == Route::Stack {
-            let message = format!("only CloudFormation can make this change, but {reason}");
+            let message = format!(
+                "only CloudFormation can make this change, so cdkd has to import the resource into a \
+                 temporary stack, but {reason}"
+            );
             return Err(failed_call(
                 self.key(),
                 Operation::Update,
@@ -75,7 +78,10 @@ impl Engine<'_> {
         if !kept.is_empty() {
             self.log.warn(
                 id,
-                format!("`{id}` keeps its {kept}: only CloudFormation can remove that, but {reason}"),
+                format!(
+                    "`{id}` keeps its {kept}, although the template no longer sets it: only \
+                     CloudFormation can remove that, in a temporary stack, but {reason}"
+                ),
             );
         }
         self.send_patch(update, false).await.map_err(|error| without_stack(error, &reason))
@@ -118,7 +124,9 @@ impl Engine<'_> {
         let Update { target, state, .. } = update;
         if !fits_template(&target.node()) {
             return Ok(Attempt::Impossible(
-                "the template would contain a secret of the resource; pass the secret through Secrets Manager in this account and region".to_owned(),
+                "its template would contain a secret of the resource; pass the secret through Secrets \
+                 Manager in this account and region"
+                    .to_owned(),
             ));
         }
 
@@ -191,15 +199,23 @@ impl Engine<'_> {
         let id = &plain.address;
         let options = delete.options.join(", ");
         if !delete.has_fallback() {
-            let message = format!("{}; only CloudFormation can delete it with {options}", error.message());
+            let message = format!(
+                "{}; only CloudFormation can delete it with {options}, so cdkd has to import it into a \
+                 temporary stack",
+                error.message()
+            );
             return Err(error
                 .with_message(message)
-                .hint("resolve the cause, or delete the resource yourself, and run the command again"));
+                .hint("delete the resource yourself, and run the command again"));
         }
 
         self.log.warn(
             id,
-            format!("`{id}` is deleted without {options}, because CloudFormation could not import it"),
+            format!(
+                "`{id}` is deleted without {options}: only CloudFormation applies that setting, and it \
+                 could not import the resource into a temporary stack. If the delete succeeds, no action \
+                 is needed"
+            ),
         );
         self.call(plain, Some(state)).await
     }
@@ -237,6 +253,9 @@ fn is_failed_import(error: &Error) -> bool {
 
 /// Adds to the error of a patch why no temporary stack has got the update.
 fn without_stack(error: Error, reason: &str) -> Error {
-    let message = format!("{}; CloudFormation could not try it, because {reason}", error.message());
+    let message = format!(
+        "{}; CloudFormation could not try the update in a temporary stack instead, because {reason}",
+        error.message()
+    );
     error.with_message(message)
 }

@@ -9,7 +9,7 @@ use super::engine::{Engine, finish, put};
 use super::rollback::found_values::restore_found_values;
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::call::{End, Request};
 use crate::provider::{ProviderKind, custom};
 use crate::resource_types::{IntermediateState, facts};
@@ -215,10 +215,21 @@ impl Engine<'_> {
         }
 
         stack_plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
+
+        let name_resource = |error: Error| {
+            let message = format!(
+                "could not update `{}` ({}): {}",
+                target.address,
+                target.type_name(),
+                error.message()
+            );
+            error.with_message(message)
+        };
         if Safeguard::KeepForeignTags.is_on() {
-            stack_plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)?;
+            stack_plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)
+                .map_err(name_resource)?;
         }
-        stack_plan::keep_items_of_others(state, live, patch)
+        stack_plan::keep_items_of_others(state, live, patch).map_err(name_resource)
     }
 
     /// Drops what AWS cannot take back, unless a new template asks for just that.
@@ -239,8 +250,13 @@ impl Engine<'_> {
             else {
                 return true;
             };
-            self.log
-                .warn(id, format!("`{id}` keeps the {name} {}, because AWS cannot lower it", live[&name]));
+            self.log.warn(
+                id,
+                format!(
+                    "`{id}` keeps the {name} {}, because AWS cannot lower it; set this value in the app",
+                    live[&name]
+                ),
+            );
             false
         });
     }

@@ -75,7 +75,9 @@ impl Function {
         refuse(properties, &["FileSystemConfigs"])?;
         let seconds = match field(properties, "Timeout") {
             Node::Null => 3,
-            given => plain(given).and_then(|text| text.parse().ok()).ok_or_else(|| unresolved("Timeout"))?,
+            given => {
+                plain(given).and_then(|text| text.parse().ok()).ok_or_else(|| unresolved("Timeout", given))?
+            }
         };
         let symbolic_code = field(&values.symbolic, "Code");
         let code = field(properties, "Code");
@@ -89,7 +91,10 @@ impl Function {
             };
             return Ok(Self { package, seconds });
         }
-        let required = |name: &str| plain(field(properties, name)).ok_or_else(|| unresolved(name));
+        let required = |name: &str| {
+            let value = field(properties, name);
+            plain(value).ok_or_else(|| unresolved(name, value))
+        };
         let runtime = match required("Runtime")? {
             name if name.starts_with("nodejs") => Runtime::Node,
             name if name.starts_with("python") => Runtime::Python(name),
@@ -103,9 +108,12 @@ impl Function {
         let code = code.ok_or_else(|| {
             Error::new(
                 Code::UnsupportedAsset,
-                format!("the code of `{}` is not in the assembly", values.resource.name),
+                format!(
+                    "`{}` cannot run locally, because its code is not in the cloud assembly",
+                    values.resource.name
+                ),
             )
-            .hint("give the function its code as an asset, or as inline text without tokens")
+            .hint("give the function its code with `Code.fromAsset`, or as inline text without tokens")
         })?;
         let mut layers = Vec::new();
         let mut missing_layers = Vec::new();

@@ -20,7 +20,7 @@ impl Image {
     /// The template comes first, because it names the current asset, where the record would name the deployed one.
     pub(super) fn of(values: &Values<'_>, symbolic: &Node, resolved: &Node) -> Result<Self> {
         let asset = [symbolic, resolved].into_iter().find_map(|address| asset(values, address.as_plain()?));
-        asset.or_else(|| plain(resolved).map(Self::Published)).ok_or_else(|| unresolved("Image"))
+        asset.or_else(|| plain(resolved).map(Self::Published)).ok_or_else(|| unresolved("Image", resolved))
     }
 }
 
@@ -50,7 +50,7 @@ fn asset(values: &Values<'_>, address: &str) -> Option<Image> {
 /// Fails with `InvalidInput` if a secret would be an argument.
 pub fn build_arguments(build: &ImageBuild) -> Result<Vec<String>> {
     if build.secrets.values().chain(build.args.values()).any(|value| value.contains(HEAD)) {
-        return Err(unsupported("a dynamic reference in the build of an image"));
+        return Err(unsupported("{{resolve:…}} in buildArgs or buildSecrets"));
     }
     let single = [
         ("file", &build.file),

@@ -47,20 +47,26 @@ fn words(parent: &Node, name: &str) -> Result<Vec<String>, Error> {
     let node = field(parent, name);
     let words =
         if *node == Node::NoValue { None } else { items(node).iter().map(plain).collect::<Option<_>>() };
-    words.ok_or_else(|| unresolved(name))
+    words.ok_or_else(|| unresolved(name, node))
 }
 
-fn unresolved(what: &str) -> Error {
-    Error::new(
-        Code::InvalidInput,
-        format!("`{what}` is a secret, or is only known when the stack is deployed"),
-    )
-    .hint("`--from-state` takes the deployed values; a secret can only be in the environment")
+fn unresolved(property: &str, value: &Node) -> Error {
+    if value.secrets().is_empty() {
+        let message = format!("`{property}` is only known when the stack is deployed");
+        return Error::new(Code::InvalidInput, message)
+            .hint("deploy the stack, and add `--from-state` to use the deployed values");
+    }
+
+    let message =
+        format!("`{property}` is a secret, and a local run passes secrets only in environment variables");
+    Error::new(Code::InvalidInput, message).hint("move the secret to an environment variable in the app")
 }
 
 fn unsupported(what: &str) -> Error {
-    Error::new(Code::InvalidInput, format!("`{what}` is not supported on this machine"))
-        .hint(format!("{} runs any command with the same environment", NextCommand::local_exec()))
+    Error::new(Code::InvalidInput, format!("`{what}` is not supported in a local run")).hint(format!(
+        "start the code yourself with {}, which sets the same environment variables",
+        NextCommand::local_exec()
+    ))
 }
 
 /// Refuses the first of these properties that is set.

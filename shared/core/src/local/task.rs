@@ -68,9 +68,9 @@ impl Task {
             let names: Vec<&str> = all.iter().map(name_of).collect();
             Error::new(
                 Code::InvalidInput,
-                format!("the task has no container `{}`", name.unwrap_or_default()),
+                format!("the task definition has no container `{}`", name.unwrap_or_default()),
             )
-            .hint(format!("it has {}", names.join(", ")))
+            .hint(format!("name one of its containers: {}", names.join(", ")))
         })
     }
 
@@ -104,7 +104,10 @@ impl Task {
                     "the container `{}` waits for a condition that can never be met",
                     waiting[0].name
                 );
-                return Err(Error::new(Code::InvalidInput, message).hint("check its `DependsOn`"));
+                return Err(Error::new(Code::InvalidInput, message).hint(
+                    "check the container's `DependsOn` for a cycle, an unknown container, or `HEALTHY` \
+                     without a health check",
+                ));
             };
             containers.push(waiting.remove(next));
         }

@@ -15,6 +15,7 @@ use super::lock::{Hold, Unlock};
 use super::step::{Effect, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
+use crate::next_command::NextCommand;
 use crate::text::format_time;
 use crate::timestamp::Timestamp;
 
@@ -139,8 +140,10 @@ impl Enter {
 
     fn read(mut self) -> Next<Self> {
         if self.tries == TRIES {
-            let message =
-                format!("an earlier Lambda invocation is still writing the journal of {}", self.lease.key);
+            let message = format!(
+                "an earlier invocation of cdkd's Lambda function is still working on {}",
+                self.lease.key
+            );
             return Next::failed(still_alive(message));
         }
         self.tries += 1;
@@ -273,23 +276,28 @@ impl Lease {
     pub fn lapsed(&self) -> Error {
         Error::new(
             Code::EarlierInvocationAlive,
-            format!("the function could not report in time that it is still working on {}", self.key),
+            format!(
+                "cdkd stopped working on {}, because it could not write its progress to the state bucket \
+                 in time",
+                self.key
+            ),
         )
-        .hint("the state machine tries again; the state bucket or the function was slow")
     }
 
     /// Returns the error of an invocation that would have to wait for another one longer than it can.
     fn alive(&self, deadline: Timestamp) -> Error {
         let key = &self.key;
         let until = format_time(deadline);
-        still_alive(format!("an earlier invocation may still be working on {key} until {until}"))
-            .detail("until", deadline)
+        still_alive(format!(
+            "an earlier invocation of cdkd's Lambda function may still be working on {key} until {until}"
+        ))
+        .detail("until", deadline)
     }
 }
 
 /// Returns the error of an invocation that has to give way to another one.
 fn still_alive(message: String) -> Error {
-    Error::new(Code::EarlierInvocationAlive, message).hint("the state machine tries again")
+    Error::new(Code::EarlierInvocationAlive, message)
 }
 
 impl Machine for Enter {
@@ -368,9 +376,11 @@ impl Append {
             // The other writer is a later invocation of this run, or one of a former lock owner, which
             // checked the lock just before the lock changed hands and will check it again. The next try
             // stores a new fence and waits for that writer.
-            Next::End(Ok(_)) => {
-                Next::failed(still_alive(format!("another invocation wrote the journal of {}", self.key)))
-            }
+            Next::End(Ok(_)) => Next::failed(still_alive(format!(
+                "two invocations of cdkd's Lambda function were working on {} at once, so this one \
+                 stopped",
+                self.key
+            ))),
         }
     }
 }
@@ -437,8 +447,11 @@ impl FenceOff {
 
     fn list(mut self) -> Next<Self> {
         if self.tries == TRIES {
-            let message = format!("another run is still writing the journal of {}", self.key);
-            let hint = "its run is still in progress: stop its execution, and try again";
+            let message = format!("another deploy or destroy is still changing {}", self.key);
+            let hint = format!(
+                "wait until it has finished, and try again; {} shows what is in progress",
+                NextCommand::runs()
+            );
             return Next::failed(Error::new(Code::StateConflict, message).hint(hint));
         }
         self.tries += 1;

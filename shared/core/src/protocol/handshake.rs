@@ -294,7 +294,10 @@ impl Handshake {
                 (Query::Changed, _) => {
                     let found = found.without(|consumer| self.is_inside(consumer));
                     for Consumer { export, key, .. } in &found.consumers {
-                        result.warnings.push(format!("the value of export `{export}` changes; {key} keeps the old one until it is deployed again"));
+                        result.warnings.push(format!(
+                            "the value of export `{export}` changes; {key} keeps the old one until you \
+                             deploy that stack again"
+                        ));
                     }
                 }
                 _ => {

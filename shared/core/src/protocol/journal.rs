@@ -192,8 +192,9 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
     for (number, body) in bodies {
         let segment: Segment<'_> = format::read(body).map_err(|why| {
             why.into_error(
-                &format!("object {number} of the stack's journal"),
-                "restore an earlier version of the object from the state bucket, which is versioned",
+                &format!("object {number} of the stack's deploy journal"),
+                "restore an earlier version of the object, which is below `cdkd-journal/` in cdkd's \
+                 versioned state bucket",
             )
         })?;
         for entry in segment.entries.into_owned() {

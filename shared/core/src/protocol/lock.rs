@@ -7,6 +7,7 @@ use super::fence::FenceOff;
 use super::step::{Effect, FoundLock, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
+use crate::next_command::NextCommand;
 use crate::state::lock::{Decision, Liveness, Lock, LockOwner, decide, is_given_up};
 use crate::timestamp::Timestamp;
 
@@ -60,8 +61,8 @@ impl Acquire {
     fn read_lock(mut self) -> Next<Self> {
         if self.reads == MAX_READS {
             let message =
-                format!("the lock of {} could not be acquired, because other runs keep taking it", self.key);
-            let hint = "start the run again once the other runs are done";
+                format!("{} could not be locked, because other deploys keep locking it first", self.key);
+            let hint = "try again once the other deploys have finished";
             return Next::failed(Error::new(Code::StackLocked, message).hint(hint));
         }
         self.reads += 1;
@@ -155,7 +156,7 @@ impl Hold {
 
     fn read_lock(mut self) -> Next<Self> {
         if self.reads == MAX_READS {
-            return self.lost("it kept changing while this run renewed it");
+            return self.lost("the lock kept changing while cdkd renewed it");
         }
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
@@ -170,9 +171,15 @@ impl Hold {
     }
 
     fn lost(&self, reason: &str) -> Next<Self> {
-        let message = format!("this run no longer holds the lock of {}; {reason}", self.key);
+        let message = format!(
+            "this run no longer holds the lock of {}, and stopped before its next change; {reason}",
+            self.key
+        );
         let error = Error::new(Code::LockLostError, message)
-            .hint("another run took over, and this run stopped before its next AWS call. Start a new run if you still need it")
+            .hint(
+                "completed changes are saved; run your command again when nothing else is working on the \
+                 stack",
+            )
             .detail("stack", self.key.stack.as_str())
             .detail("region", self.key.region.as_str());
         Next::failed(error)
@@ -187,13 +194,13 @@ impl Machine for Hold {
             return self.read_lock();
         }
         match (self.doing, only(replies)) {
-            (Holding::ReadingLock, Reply::Lock(None)) => self.lost("nobody does"),
+            (Holding::ReadingLock, Reply::Lock(None)) => self.lost("the lock was removed"),
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => {
                 Next::failed(error)
             }
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag }))) => {
                 if !self.is_held(&lock) {
-                    return self.lost(&format!("`{}` does", owner_of(&lock)));
+                    return self.lost(&format!("`{}` has the lock now", owner_of(&lock)));
                 }
                 if !lock.wants_renewal(now) {
                     return Next::End(Ok(false));
@@ -366,18 +373,21 @@ impl Machine for ForceUnlock {
                 Some(lock) if liveness == Liveness::Ended || is_given_up(lock, liveness, now) => {
                     self.fence(now)
                 }
-                Some(lock) => Next::failed(
-                    lock.refusal(&self.key)
-                        .hint("its execution is still running: stop it first (`StopExecution`)"),
-                ),
+                Some(lock) => Next::failed(lock.refusal(&self.key).hint(format!(
+                    "that execution may still be running; stop it first with {}",
+                    NextCommand::cancel(lock.execution())
+                ))),
                 None => Next::failed(out_of_step()),
             },
             (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
                 self.on(ForceUnlocking::Forgetting, Effect::ForgetLocks)
             }
             (ForceUnlocking::Deleting, Reply::Written(None)) => {
-                let message = format!("the lock of {} changed just now", self.key);
-                let hint = "check who holds it now, and try again";
+                let message = format!("the lock of {} changed just now, so it was not removed", self.key);
+                let hint = format!(
+                    "see with {} whether a new deploy has locked the stack, before you try again",
+                    NextCommand::status()
+                );
                 Next::failed(Error::new(Code::StateConflict, message).hint(hint))
             }
             (ForceUnlocking::Forgetting, Reply::Done) => Next::End(Ok(Some(self.broken()))),

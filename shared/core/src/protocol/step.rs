@@ -196,7 +196,6 @@ pub(crate) fn all(replies: Vec<Reply>) -> Result<Vec<Reply>> {
 /// Returns the error for a response that does not fit the effect. It is a defect of the caller.
 pub(crate) fn out_of_step() -> Error {
     Error::new(Code::InternalError, "an internal step received the response to a different request")
-        .hint("this is a bug in cdkd, and no AWS call was made; start the run again")
 }
 
 impl<M: Machine> Next<M> {

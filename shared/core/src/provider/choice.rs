@@ -150,7 +150,8 @@ pub fn unknown_type(type_name: &ResourceType) -> Error {
     } else if let Some(near) = nearest(type_name, schema::type_names()) {
         format!("did you mean `{near}`?")
     } else {
-        "the registry of this account and region has no such type; check its spelling, or activate it"
+        "the CloudFormation registry of this account and region has no such type; check its spelling, \
+         and activate it in the registry if it is a third-party type"
             .to_owned()
     };
     Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name)

@@ -37,9 +37,13 @@ pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
     if now <= deadline {
         Status::InProgress
     } else if now < earliest_response + RESPONSE_LIFE {
-        failed(HANDLER_SILENT, "the handler did not respond in time (`ServiceTimeout`)")
+        failed(HANDLER_SILENT, "the custom resource's handler did not respond in time (`ServiceTimeout`)")
     } else {
-        failed(RESPONSE_EXPIRED, "the response of the handler is no longer kept")
+        failed(
+            RESPONSE_EXPIRED,
+            "the response of the custom resource's handler expired before cdkd read it; deploy again to \
+             repeat the request",
+        )
     }
 }
 
@@ -89,8 +93,11 @@ pub fn timeout(properties: &Value) -> Result<u64> {
     let Some(given) = properties.get("ServiceTimeout") else { return Ok(LONGEST) };
     let seconds = given.as_u64().or_else(|| given.as_str()?.trim().parse().ok());
     seconds.filter(|seconds| (1..=LONGEST).contains(seconds)).ok_or_else(|| {
-        Error::new(Code::InvalidTemplate, format!("`ServiceTimeout` is {given}"))
-            .hint("give a number of seconds from 1 to 3600")
+        Error::new(
+            Code::InvalidTemplate,
+            format!("the custom resource has an invalid `ServiceTimeout`: {given}"),
+        )
+        .hint("give a number of seconds from 1 to 3600")
     })
 }
 
@@ -106,7 +113,7 @@ pub fn service_token(properties: &Value) -> Result<&str> {
     let message = if token.is_empty() {
         "a custom resource has no `ServiceToken`".to_owned()
     } else {
-        format!("`{token}` is not the ARN of a function or topic")
+        format!("the `ServiceToken` `{token}` is not the ARN of a function or topic")
     };
     Err(Error::new(Code::InvalidTemplate, message)
         .hint("set `ServiceToken` to the ARN of the Lambda function or SNS topic that handles the resource"))

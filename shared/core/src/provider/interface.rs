@@ -163,7 +163,12 @@ pub async fn call_service(
             Next::Failed { identifier, code, message } => {
                 break (identifier, Status::Failed { code: code.to_owned(), message }, None);
             }
-            Next::ByCloudControl => return Err(refusal("InvalidRequest", "only Cloud Control can do this")),
+            Next::ByCloudControl => {
+                return Err(refusal(
+                    "InvalidRequest",
+                    "cdkd has no direct API call for this change; report this as a bug",
+                ));
+            }
         };
         let response = ask(&request, is_later).await?;
         has_changed |= response.is_ok()

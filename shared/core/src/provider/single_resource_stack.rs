@@ -37,15 +37,22 @@ pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
 /// Returns `UnsupportedResourceType`.
 pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<()> {
     // AWS CloudFormation User Guide, "Quotas". Some kilobytes are left for the rest of the template.
-    let message = if desired.to_string().len() > 1_000_000 {
-        format!("the properties of a resource of the type {type_name} are longer than 1,000,000 bytes")
+    let error = if desired.to_string().len() > 1_000_000 {
+        let message = format!(
+            "the properties of this {type_name} are longer than 1,000,000 bytes, which is \
+             CloudFormation's limit"
+        );
+        Error::new(Code::UnsupportedResourceType, message).hint("move the long part into a file in S3")
     } else if let Some(name) = known_name(type_name, desired).filter(|name| name.len() > 128) {
-        format!("the name of the single-resource stack would be longer than 128 letters: {name}")
+        let message = format!(
+            "cdkd deploys this {type_name} through a CloudFormation stack of its own, whose name would \
+             be longer than 128 letters: {name}"
+        );
+        Error::new(Code::UnsupportedResourceType, message).hint("give the construct a shorter id")
     } else {
         return Ok(());
     };
-    let hint = "shorten the properties, for example with a file in S3, or the logical id";
-    Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name))
+    Err(error.detail("type", type_name))
 }
 
 /// What `Ref` returns, among the attributes that a stack tells. It is also the name of its output, which cannot be `Ref`: CloudFormation

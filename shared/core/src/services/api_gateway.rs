@@ -14,8 +14,10 @@ use super::{Action, Calls, MARK, Refusal, Step, Stop, Timeout, handler_code, ite
 use crate::resource_types::Service;
 
 /// A throttled call is repeated as long.
-pub(super) const BUSY: Timeout =
-    Timeout { minutes: 10, message: "API Gateway does not accept further changes" };
+pub(super) const BUSY: Timeout = Timeout {
+    minutes: 10,
+    message: "API Gateway kept rejecting further changes for 10 minutes; try again later",
+};
 
 pub(super) const GONE: &[&str] = &["NotFoundException"];
 

@@ -89,7 +89,13 @@ fn place(identifier: &str) -> Step<(&str, u64, bool)> {
     {
         return Ok((acl, number, egress == "true"));
     }
-    Err(refused("InvalidRequest", &format!("`{identifier}` does not name an entry of a network ACL")))
+    Err(refused(
+        "InvalidRequest",
+        &format!(
+            "`{identifier}` does not name an entry of a network ACL; the form is \
+             `ACL_ID|RULE_NUMBER|EGRESS`"
+        ),
+    ))
 }
 
 /// Returns an entry as EC2 describes it, if it exists.

@@ -45,10 +45,17 @@ pub(super) const TYPE: ServiceType = ServiceType {
 };
 
 /// A function in a VPC is pending for minutes.
-const CREATE: Timeout = Timeout { minutes: 180, message: "the function is still pending" };
+const CREATE: Timeout = Timeout {
+    minutes: 180,
+    message: "the function is still pending after 3 hours; see its state in the Lambda console",
+};
 
 /// The schema of the type gives its handler as long. An update with a large image takes minutes.
-const UPDATE: Timeout = Timeout { minutes: 180, message: "Lambda has not applied the update" };
+const UPDATE: Timeout = Timeout {
+    minutes: 180,
+    message: "Lambda has not applied the update after 3 hours; see the function's state in the Lambda \
+     console",
+};
 
 /// The notes of a wait: for the update that was sent, or for another one that was in its way.
 const SENT: &str = "sent";
@@ -120,7 +127,8 @@ fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     if !found["TagsError"].is_null() {
         return Err(refused(
             "AccessDeniedException",
-            "without `lambda:ListTags`, cdkd cannot determine who created the function",
+            "a function with this name exists, and cdkd needs `lambda:ListTags` to check whether this \
+             deploy created it",
         ));
     }
     calls.must_be_ours(&found["Tags"])

@@ -24,7 +24,10 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: latest };
 
 /// The schema of the type gives its handler as long. With `SnapStart`, a version may be pending for a quarter of an hour.
-const CREATE: Timeout = Timeout { minutes: 180, message: "the version is still pending" };
+const CREATE: Timeout = Timeout {
+    minutes: 180,
+    message: "the version is still pending after 3 hours; see its state in the Lambda console",
+};
 
 /// What the refusal of a second, equal version says before the number of the first: that of cdkd, and that of Cloud Control.
 const UNCHANGED: &str = "the function has not changed since its version ";

@@ -390,7 +390,7 @@ fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
     if !is_only_way(task.type_name) {
         return Some(Next::ByCloudControl);
     }
-    let message = format!("the value of `{path}` does not have the type of this property");
+    let message = format!("the value of the property `{path}` has the wrong type");
     Some(Next::Failed { identifier: None, code: "InvalidRequest", message })
 }
 
@@ -441,7 +441,9 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
         Err(Stop::ByCloudControl) if calls.responses.len() < responses.len() => Next::Failed {
             identifier: calls.made,
             code: "InternalFailure",
-            message: "the service was called already, so Cloud Control cannot take over".to_owned(),
+            message: "cdkd began this change with the service's own API and could not finish it; deploy \
+             again, and report it as a bug if it repeats"
+                .to_owned(),
         },
         Err(Stop::Refused(last))
             if task.operation == Operation::Create
@@ -602,7 +604,7 @@ impl<'c> Calls<'c> {
 
 /// The refusal of a create whose resource exists already, and was not made by an earlier try of it.
 fn made_by_others() -> Stop {
-    refused(ALREADY_EXISTS, "a resource with this name exists, and this request did not create it")
+    refused(ALREADY_EXISTS, "a resource with this name exists, and this deploy did not create it")
 }
 
 fn refused(code: &str, message: &str) -> Stop {

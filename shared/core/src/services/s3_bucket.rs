@@ -51,7 +51,8 @@ fn unreadable(name: &str, refusal: Refusal) -> Stop {
     }
 
     let message = format!(
-        "the bucket `{name}` cannot be read, so another account seems to have that name; choose another one"
+        "the bucket `{name}` cannot be read, so another account seems to have that name; choose another \
+         bucket name"
     );
     refused("BucketAlreadyExists", &message)
 }

@@ -34,7 +34,10 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck { name: TYPE.name, find };
 
 /// SNS knows the subscriptions of a deleted topic for up to a minute.
-const CREATE: Timeout = Timeout { minutes: 5, message: "the topic does not list the new subscription" };
+const CREATE: Timeout = Timeout {
+    minutes: 5,
+    message: "the topic does not list the new subscription after 5 minutes; deploy again",
+};
 
 fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
     let mut input = pick(subscription, &["Endpoint", "Protocol", "TopicArn"]);
@@ -79,7 +82,9 @@ pub(super) fn region(subscription: &Value) -> Option<Region> {
 
 fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
     if let Some(region) = region(subscription).filter(|region| region != calls.task.region) {
-        let message = format!("the subscriptions of a topic in {region} can be listed only there");
+        let message = format!(
+            "the topic is in {region}, and its subscriptions cannot be listed from the stack's region"
+        );
         return Err(refused("InvalidRequest", &message));
     }
     // One that nobody has confirmed does not count, because it delivers nothing and also outlives the stack that has made it

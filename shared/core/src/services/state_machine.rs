@@ -10,7 +10,11 @@ use crate::resource_types::Service::StepFunctions;
 pub(super) const NAME: &str = "AWS::StepFunctions::StateMachine";
 
 /// The old definition is gone after seconds. If another one stays, somebody else has changed the state machine meanwhile.
-const UPDATE: Timeout = Timeout { minutes: 2, message: "Step Functions has another definition" };
+const UPDATE: Timeout = Timeout {
+    minutes: 2,
+    message: "Step Functions still reports another definition 2 minutes after the update; check that \
+     nobody else is changing the state machine",
+};
 
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
     change.must_only_be_of(NAME, "StateMachineName", &["DefinitionString"])?;

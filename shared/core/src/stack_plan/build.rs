@@ -245,7 +245,8 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     }
 
     Some(format!(
-        "`{}` gets `{}` back, which an earlier deploy left in AWS, if an update can make it match the template",
+        "`{}` gets `{}` back, which an earlier deploy left in AWS; a new resource is created only if an \
+         update cannot make that one match the template",
         step.id,
         state.id()
     ))
@@ -474,7 +475,8 @@ impl Planner<'_> {
         // It may fit once all values are known.
         if holds_data(state.type_name()) {
             self.warnings.borrow_mut().push(format!(
-                "`{}` is reused only if {} of `{address}` gets its earlier value, which is known only during the deploy",
+                "the earlier resource `{}` and its data are reused only if {} of `{address}` gets its \
+                 earlier value, which is known only during the deploy",
                 state.id(),
                 because.join(", ")
             ));

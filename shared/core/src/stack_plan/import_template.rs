@@ -72,7 +72,8 @@ pub(crate) fn before_update(
         }
         if was_attempted && schema.write_only.iter().any(|path| path.top() == name) {
             return Err(format!(
-                "AWS does not report its {name} after a failed update; deploy another {name} first"
+                "AWS does not report the resource's {name} after a failed update; deploy another value \
+                 for {name} first"
             ));
         }
 
@@ -84,7 +85,8 @@ pub(crate) fn before_update(
         }
         if !was_attempted && replacing_paths(schema).any(|path| path.top() == name) {
             return Err(format!(
-                "CloudFormation might replace it to revert its {name}; undo that change by hand"
+                "CloudFormation might replace the resource to revert a manual change of its {name}; undo \
+                 that change by hand"
             ));
         }
         if !is_same(name, &found.properties) {
@@ -95,7 +97,9 @@ pub(crate) fn before_update(
         if live.get(name).is_some() {
             found.properties[name] = model.whole_value(name).ok_or_else(|| withheld(name))?;
         } else if is_hidden || schema.required.iter().any(|required| required == name) {
-            return Err(format!("AWS does not report its {name}; deploy another {name} first"));
+            return Err(format!(
+                "AWS does not report the resource's {name}; deploy another value for {name} first"
+            ));
         } else if let Some(properties) = found.properties.as_object_mut() {
             properties.shift_remove(name);
         }
@@ -129,7 +133,7 @@ pub(crate) fn before_delete(
 
 fn check_is_true(state: &ResourceState, found: &LiveProperties, stand_ins: &[String]) -> Result<(), String> {
     if let Some(name) = stand_ins.first() {
-        return Err(format!("its {name} contains a secret that a template cannot refer to"));
+        return Err(format!("the resource's {name} contains a secret that a template cannot refer to"));
     }
     match found.withheld.first() {
         Some(name) if !import_writes_nothing(state.type_name()) => Err(withheld(name)),
@@ -139,8 +143,8 @@ fn check_is_true(state: &ResourceState, found: &LiveProperties, stand_ins: &[Str
 
 fn withheld(name: &str) -> String {
     format!(
-        "its {name} was changed outside of the app, to a value that may be a secret and cannot be written into a \
-         template; undo that change by hand"
+        "the resource's {name} was changed outside of the app, and the new value may be a secret; undo \
+         that change by hand"
     )
 }
 

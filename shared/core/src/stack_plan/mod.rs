@@ -350,7 +350,8 @@ impl Plan {
         let parts: Vec<String> = operations.into_iter().filter_map(list).collect();
         (!parts.is_empty()).then(|| {
             format!(
-                "resources of {} change only because their assets are stored in a different location than at the last deploy; {}",
+                "some resources of {} change only because their assets moved to another bucket or \
+                 repository, with the same content; {}",
                 self.key,
                 parts.join("; ")
             )

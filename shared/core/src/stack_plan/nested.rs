@@ -56,8 +56,8 @@ pub(super) fn check_type(before: &ResourceType, after: &ResourceType) -> Result<
     if (before == NESTED) == (after == NESTED) && !is_renamed {
         return Ok(());
     }
-    let message = format!("a resource of type {after} cannot take the place of a {before}");
-    let hint = "give the new one another logical id";
+    let message = format!("the type of a resource cannot change from {before} to {after}");
+    let hint = "give the new resource another logical id";
     Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", after))
 }
 
@@ -462,7 +462,7 @@ mod tests {
         case.root["Resources"]["After"]["Properties"] = json!({});
         let error = case.plan().unwrap_err();
         assert_eq!(error.code(), Code::UnsupportedResourceType);
-        assert_eq!(error.hint_text(), Some("give the new one another logical id"));
+        assert_eq!(error.hint_text(), Some("give the new resource another logical id"));
     }
 
     #[test]

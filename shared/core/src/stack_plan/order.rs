@@ -31,7 +31,7 @@ pub(crate) fn dependencies_first<Id: Clone + Eq + Hash + Borrow<str>>(
         Err(Cycle(cycle)) => {
             let names: Vec<&str> =
                 cycle.into_iter().map(|position| Borrow::<str>::borrow(ids[position])).collect();
-            let message = format!("these depend on each other in a cycle: {}", names.join(" → "));
+            let message = format!("these resources depend on each other in a cycle: {}", names.join(" → "));
             Err(Error::new(Code::CircularDependency, message)
                 .hint("remove one of the references to break the cycle"))
         }

@@ -618,10 +618,10 @@ fn an_existing_resource_is_adopted_instead_of_created() {
     assert_eq!(adopted("M", "abc123"), Ok(vec!["abc123".into()]));
     assert_eq!(adopted("Old", "https://old"), Ok(Vec::new()), "an earlier run has adopted it");
     for (logical_id, part) in [
-        ("Old", "already in the state, as `https://old`"),
+        ("Old", "already deployed, as `https://old`"),
         ("q", "did you mean `Q`?"),
         ("Db", "cannot be determined"),
-        ("C", "Custom::Thing cannot be taken over"),
+        ("C", "Custom::Thing cannot be imported"),
     ] {
         let error = adopted(logical_id, "x").unwrap_err();
         assert!(error.contains(part), "{error}");

@@ -10,25 +10,52 @@ use crate::name::{Account, RecordKey};
 use crate::state::stack_id::new_stack_id;
 use crate::state::{CURRENT_VERSION, Deploy, Record};
 
-const MASKED: &str = "the state does not have the masked values; pass them as references to secrets, and deploy once \
-    with the cdkd command line tool";
-const UNFINISHED: &str =
-    "deploy the stack once more with the cdkd command line tool, so that it finishes its work";
+/// Why a stack cannot be adopted, and what to do about it.
+#[derive(Clone, Copy)]
+struct Problem {
+    reason: &'static str,
+    hint: &'static str,
+}
+
+const MASKED: Problem = Problem {
+    reason: "stored some of its values masked",
+    hint: "pass these values as dynamic references to secrets, deploy once with that tool, and adopt the \
+     stack again",
+};
+
+const UNFINISHED: Problem = Problem {
+    reason: "has not finished its last change of it",
+    hint: "deploy the stack once more with that tool, and adopt it again",
+};
+
+const UNVERIFIED: Problem = Problem {
+    reason: "stored properties for it that may differ from those in AWS",
+    hint: "update the resource once with that tool, and adopt the stack again",
+};
+
+const SECRET_OF_OTHER_REGION: Problem = Problem {
+    reason: "stored it with a secret of another region that has no ARN",
+    hint: "refer to that secret by its ARN, deploy once with that tool, and adopt the stack again",
+};
+
+const INVALID_STACK_ID: Problem = Problem {
+    reason: "stored an invalid stack id for it",
+    hint: "restore an earlier version of the stack's `state.json` in the state bucket, and adopt the \
+     stack again",
+};
 
 /// The fields of a resource that cdkd cannot act on, each with what to do about it.
-const OF_RESOURCES: [(&str, &str); 6] = [
+const OF_RESOURCES: [(&str, Problem); 6] = [
     ("noEchoLeaves", MASKED),
     ("noEchoAttributeNames", MASKED),
     ("maskedPropertyFingerprints", MASKED),
     ("unsettledProperties", UNFINISHED),
     ("unsettledItems", UNFINISHED),
-    (
-        "observedBaselineRefused",
-        "the properties in the state may differ from those in AWS; update the resource once with the cdkd command line tool",
-    ),
+    ("observedBaselineRefused", UNVERIFIED),
 ];
 /// The same for the fields of a stack.
-const OF_STACKS: [(&str, &str); 2] = [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
+const OF_STACKS: [(&str, Problem); 2] =
+    [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
 
 /// The fields that only the tool keeps true, and those of cdkd that the tool does not.
 const STALE_IN_RESOURCES: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
@@ -87,19 +114,22 @@ fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-fn obstacle(place: &str, field: &str, hint: &str) -> Error {
-    Error::new(Code::CannotAdopt, format!("{place} cannot be taken over, because it has the field `{field}`"))
-        .hint(hint)
-        .detail("field", field)
+fn obstacle(place: &str, field: &str, Problem { reason, hint }: Problem) -> Error {
+    Error::new(
+        Code::CannotAdopt,
+        format!("{place} cannot be adopted: the separate tool `cdkd` (npm), which deployed it, {reason}"),
+    )
+    .hint(hint)
+    .detail("field", field)
 }
 
 fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     let mut found = Vec::new();
-    let mut inspect = |place: &str, object: &Value, table: &[(&str, &str)]| {
+    let mut inspect = |place: &str, object: &Value, table: &[(&str, Problem)]| {
         let is_set =
             |field: &str| ![json!(null), json!(false), json!([]), json!({})].contains(&object[field]);
         let set = table.iter().filter(|(field, _)| is_set(field));
-        found.extend(set.map(|(field, hint)| obstacle(place, field, hint)));
+        found.extend(set.map(|(field, problem)| obstacle(place, field, *problem)));
     };
     inspect(&key.to_string(), document, &OF_STACKS);
     for (logical_id, state) in fields(&document["resources"]) {
@@ -112,10 +142,8 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     };
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
         if fields(references).any(is_from_elsewhere) {
-            let hint = "it passes on a secret of another region; refer to that secret by its ARN, and deploy once \
-                with the cdkd command line tool";
             let place = format!("the output `{output}` of {key}");
-            found.push(obstacle(&place, "outputReferenceProvenance", hint));
+            found.push(obstacle(&place, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
         }
     }
     found
@@ -133,11 +161,7 @@ fn stack_id(account: &Account, key: &RecordKey, document: &Value) -> Result<Stri
             let hash = Sha256::digest(format!("AWS::StackId\0{instance}"));
             Ok(new_stack_id(account, key, hash.first_chunk().copied().unwrap_or_default()))
         }
-        _ => {
-            let hint =
-                "it has to be true, and needs a `stackInstanceId`; restore an earlier version of the record";
-            Err(obstacle(&key.to_string(), "stackIdFromInstance", hint))
-        }
+        _ => Err(obstacle(&key.to_string(), "stackIdFromInstance", INVALID_STACK_ID)),
     }
 }
 

@@ -102,9 +102,9 @@ impl Lock {
     /// Returns `InvalidState` for a lock that cannot be read, because someone may hold it.
     pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
         let repair =
-            "check `lock.json` beside the record; `save-state` with `{\"action\": \"unlock\"}` removes it";
+            format!("if nothing is deploying the stack, remove the lock with {}", NextCommand::unlock(key));
         let mut lock: Self =
-            format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), repair))?;
+            format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), &repair))?;
         lock.unknown.shift_remove("formatVersion");
         Ok(lock)
     }
@@ -171,7 +171,8 @@ impl Lock {
                 NextCommand::cancel(Some(execution))
             ),
             None => format!(
-                "wait for that tool. If you are sure that it is no longer running, run {}",
+                "another tool that shares cdkd's state has the lock; wait for that tool. If you are sure \
+                 that it is no longer running, run {}",
                 NextCommand::unlock(key)
             ),
         };

@@ -39,7 +39,7 @@ const NEWEST_KNOWN_VERSION: u64 = 16;
 #[serde(rename_all = "camelCase")]
 pub struct Record {
     version: u64,
-    stack_name: Field<String>,
+    pub(super) stack_name: Field<String>,
     region: Field<String>,
     /// The resource states by logical id. Those of nested stacks are in their own records.
     #[serde(deserialize_with = "Field::strict")]
@@ -307,7 +307,7 @@ impl Record {
 
         // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
         let invalid = |problem: String| {
-            Error::new(Code::InvalidState, format!("the record of {key} {problem}"))
+            Error::new(Code::InvalidState, format!("the state file of {key} is damaged: it {problem}"))
                 .hint(format!(
                     "{} restores the last version that cdkd wrote",
                     NextCommand::restore_state(key)
@@ -326,15 +326,21 @@ impl Record {
             version.as_u64().ok_or_else(|| invalid("has a `version` that is not a number".into()))?;
         if version > newest {
             let hint = if version > NEWEST_KNOWN_VERSION {
-                "a newer tool has deployed this stack: upgrade cdkd; the record was not touched".to_owned()
+                format!(
+                    "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
+                    NextCommand::upgrade()
+                )
             } else {
                 format!(
-                    "the cdkd command line tool has deployed this stack: adopt it with {}; the record was not touched",
+                    "the separate tool `cdkd` (npm) has deployed this stack; to manage it with `cdkdctl` \
+                     instead, adopt it with {}",
                     NextCommand::adopt([key])
                 )
             };
-            let message =
-                format!("the record of {key} has version {version}; this cdkd reads up to {newest}");
+            let message = format!(
+                "the state file of {key} has version {version}, and this installation reads only up to \
+                 {newest}; nothing was changed"
+            );
             return Err(Error::new(Code::UnsupportedStateVersion, message)
                 .hint(hint)
                 .detail("stack", key.stack.as_str())
@@ -367,7 +373,7 @@ impl Record {
         }
 
         // A field that occurs twice has its last value in `document`.
-        convert(&Value::Object(document)).ok_or_else(|| invalid("does not have the documented form".into()))
+        convert(&Value::Object(document)).ok_or_else(|| invalid("has a field of the wrong type".into()))
     }
 
     /// Returns a record with only the resource states of one that a newer tool has written, if they still

@@ -214,8 +214,14 @@ impl Record {
     /// Returns `InvalidState` for an element of another form, because nobody can tell what it would protect.
     pub fn reads<E: Entry>(&self) -> Result<Vec<E>> {
         if E::list(self).get().into_iter().flatten().any(Field::is_unreadable) {
-            let message = format!("a record has an element of `{}` without the documented fields", E::FIELD);
-            return Err(Error::new(Code::InvalidState, message));
+            let stack = self.stack_name.as_str().unwrap_or("a stack");
+            let message = format!(
+                "the state file of {stack} is damaged: an element of `{}` lacks required fields",
+                E::FIELD
+            );
+            return Err(Error::new(Code::InvalidState, message).hint(
+                "restore an earlier version of the stack's `state.json` in cdkd's versioned state bucket",
+            ));
         }
         Ok(E::list(self).items().map(|entry| E::clone(entry)).collect())
     }

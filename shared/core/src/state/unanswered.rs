@@ -25,8 +25,9 @@ impl Record {
         for address in self.deploy().unwrap_or_default().unanswered_calls.keys() {
             if updates.iter().all(|(updated, _)| updated.as_str() != address) {
                 warnings.push(format!(
-                    "the handler of `{address}` had not responded to a Create request when cdkd stopped waiting; \
-                     anything that it created stays in AWS, outside of any stack"
+                    "the handler of `{address}` had not responded to a Create request when an earlier \
+                     deploy stopped waiting for this custom resource. Check whether it created anything \
+                     in AWS, and delete that yourself"
                 ));
             }
         }

@@ -77,13 +77,15 @@ pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
     resources.find(|(_, resource)| is_made(resource)).map(|(logical_id, _)| logical_id.as_str())
 }
 
-/// Returns the property for which a resource needs a macro that its template does not have, and how the name of the macro begins.
+/// Returns the property for which a resource needs a macro that its template does not have, and the name of the macro to declare.
 pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'static str)> {
-    if resource.properties.get(TRANSFORM).is_none() {
-        needed_macro(&resource.type_name, &resource.properties)
-    } else {
-        None
+    const NEWEST: [&str; 2] = ["AWS::SecretsManager-2024-09-16", "AWS::Serverless-2016-10-31"];
+
+    if resource.properties.get(TRANSFORM).is_some() {
+        return None;
     }
+    let (property, prefix) = needed_macro(&resource.type_name, &resource.properties)?;
+    Some((property, NEWEST.into_iter().find(|name| name.starts_with(prefix)).unwrap_or(prefix)))
 }
 
 /// Whether a resource with these properties needs a single-resource stack because of its attributes.

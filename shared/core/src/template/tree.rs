@@ -244,7 +244,10 @@ impl<'t> StackTree<'t> {
     /// Returns [`Code::InternalError`] if there is none.
     pub fn stack(&self, path: &StackPath) -> Result<&OpenedStack<'t>> {
         self.stacks.get(path).ok_or_else(|| {
-            Error::new(Code::InternalError, format!("there is no stack `{path}` in {}", self.root.key))
+            Error::new(
+                Code::InternalError,
+                format!("cdkd did not find the nested stack `{path}` in {}", self.root.key),
+            )
         })
     }
 
@@ -504,7 +507,9 @@ fn missing_template(key: &RecordKey, logical_id: &LogicalId) -> Error {
         Code::InvalidTemplate,
         format!("the cloud assembly does not contain the template of nested stack `{logical_id}`, and its `TemplateURL` is not known before the deploy"),
     )
-    .hint("make the URL of parameters, mappings and imports alone, or use the class `NestedStack` of the CDK")
+    .hint(
+        "build the URL only from parameters, mappings and imports, or use the class `NestedStack` of the \
+         CDK")
     .place(&TemplateLocation::stack(key.stack.as_str()).at(logical_id))
 }
 

@@ -454,7 +454,7 @@ fn e33_e13_g2_g7_a_weak_read_is_on_record_and_protects_nothing() {
     world.check_not_on_record("Weak");
     // G2: a stack cannot read its own outputs.
     let cause = world.try_deploy(reader("Weak", "Weak", "Plain")).refused("InvalidIntrinsic");
-    says(&cause, &["`Fn::GetStackOutput`", "the stack itself", "use the value of that output in its place"]);
+    says(&cause, &["`Fn::GetStackOutput`", "its own output", "use the output's value directly"]);
     world.check_not_on_record("Weak");
 
     world.deploy(reader("Weak", "WeakSource", "Plain"));

@@ -250,7 +250,7 @@ fn l16_the_next_run_does_not_wait_for_the_time_limit_of_a_dead_function() {
     world.deploy(parameter("Left", "one"));
     let update = || FaultRule::on("cloudcontrol", "UpdateResource").resource("Left-").nth(1);
     // A function on a busy machine may be late with its own lease. That error has the same code, but another message.
-    let gave_up_waiting = |run: &Run| run.says("an earlier invocation may still be working");
+    let gave_up_waiting = |run: &Run| run.says("Lambda function may still be working");
 
     // The execution is stopped while its function waits for an answer of Cloud Control.
     let gate = world.aws.fault_proxy().hold(update(), When::Before);

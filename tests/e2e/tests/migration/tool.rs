@@ -30,7 +30,9 @@ fn a_stack_of_version_16_is_taken_over_unless_a_field_or_a_lock_prevents_it() {
         &world.try_deploy(producer(name, &["tool-x"])).refused("UnsupportedStateVersion"),
         &["cdkdctl adopt"],
     );
-    says(&adopt(&world, &[name]).refused("CannotAdopt"), &["`Q`", "unsettledProperties"]);
+    let cause = adopt(&world, &[name]).refused("CannotAdopt");
+    says(&cause, &["`Q`", "has not finished its last change"]);
+    assert_eq!(cause["details"]["field"], "unsettledProperties");
 
     as_of_the_tool(&world, name, |record| record["resources"]["Q"]["unsettledProperties"] = json!([]));
     let planned =

@@ -26,7 +26,7 @@ fn only_the_stacks_of_the_named_app_are_pruned_and_only_after_an_approval() {
 
     let app = folder(&world, "pruned", &stays());
     let prune = ["deploy", text(&app), "--app-name", "prune", "--prune", "--yes"];
-    run(api, &["deploy", text(&app), "--prune"]).refuses("never guesses");
+    run(api, &["deploy", text(&app), "--prune"]).refuses("needs an app with a name");
     run(api, &["plan", text(&app), "--app-name", "prune"]).shows("no longer has PruneGoes");
     run(api, &prune).refuses("TerminationProtected");
     world.deploy_with(protected(false), json!({ "appName": "prune" })).output();

@@ -205,7 +205,7 @@ fn a30_a_deployed_stack_moves_to_storage_of_its_own() {
     let answer = plan.output();
     assert_eq!(answer["stacks"][0]["counts"]["update"], 1, "{answer}");
     let warnings = answer["warnings"].to_string();
-    assert!(warnings.contains("only because their assets are stored in a different location"), "{answer}");
+    assert!(warnings.contains("only because their assets moved to another bucket or repository"), "{answer}");
     let steps = &world.result(&plan)["plans"][0]["applies"];
     assert_eq!((&steps[0]["logicalId"], &steps[0]["repoints"]), (&json!("P"), &json!(true)), "{steps}");
     assert_eq!(region.published(&own_bucket("eu-west-1")), [""; 0]);

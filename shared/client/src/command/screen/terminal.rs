@@ -335,15 +335,16 @@ impl Terminal {
     pub fn error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
         lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
-        lines
-            .extend(error.hint.as_ref().map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        let code = Code::ALL.iter().find(|code| code.name() == error.code);
+        let hint = error.hint.as_deref().or_else(|| code?.default_hint());
+        lines.extend(hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
         let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
         lines.extend(rollback.map(|why| format!("The rollback failed too: {why}")));
         let rollback_hint = error.details.get("rollback").and_then(|cause| cause["hint"].as_str());
         lines.extend(rollback_hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
         lines.extend(error.other_failures().map(str::to_owned));
 
-        let has_page = Code::ALL.iter().any(|code| code.name() == error.code);
+        let has_page = code.is_some();
         let is_named = lines.iter().any(|line| line.contains("cdkdctl explain"));
         if has_page && !self.has_named_explain.swap(true, Ordering::Relaxed) && !is_named {
             lines.push(self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))));

@@ -69,9 +69,10 @@ fn split_at_asset(path: &str) -> (&str, &str) {
 ///
 /// Refuses a target outside the assembly (`UnsafeAssemblyPath`).
 pub fn link_target(link: &str, content: &[u8]) -> Result<String> {
-    let target =
-        std::str::from_utf8(content).map_err(|_| unsafe_path(link, "is a link whose target is not UTF-8"))?;
-    resolve(folder(link), target).map_err(|_| unsafe_path(link, "is a link that leaves the assembly"))
+    let target = std::str::from_utf8(content)
+        .map_err(|_| unsafe_path(link, "is a symbolic link whose target is not UTF-8"))?;
+    resolve(folder(link), target)
+        .map_err(|_| unsafe_path(link, "is a symbolic link that leaves the assembly"))
 }
 
 /// The folder of a canonical path. It is empty for a file in the root.
@@ -96,7 +97,7 @@ fn reason_unsafe(text: &str) -> Option<&'static str> {
 
 pub(super) fn unsafe_path(path: &str, why: &str) -> Error {
     let shown = path.escape_default().to_string();
-    Error::new(Code::UnsafeAssemblyPath, format!("path `{shown}` in the assembly {why}"))
+    Error::new(Code::UnsafeAssemblyPath, format!("path `{shown}` in the cloud assembly {why}"))
         .hint(
             "archive the content of `cdk.out` with relative paths and `/`, for example `rm -f app.zip && cd cdk.out && zip -r \
              ../app.zip .`",

@@ -110,11 +110,14 @@ impl ZipIndex {
     pub fn document(&self, path: &str) -> Result<Option<&ZipEntry>> {
         let Some(entry) = self.get(path) else { return Ok(None) };
         if entry.link {
-            return Err(unsafe_path(path, "is a link where a document is expected"));
+            return Err(unsafe_path(
+                path,
+                "is a symbolic link, but a template or manifest has to be a regular file",
+            ));
         }
         if entry.size > MAX_DOCUMENT_BYTES {
             return Err(too_large(format!(
-                "`{path}` has {} bytes; a document may have at most {MAX_DOCUMENT_BYTES}",
+                "`{path}` has {} bytes; a template or manifest may have at most {MAX_DOCUMENT_BYTES}",
                 entry.size
             )));
         }
@@ -143,7 +146,8 @@ pub fn locate_end(tail: &[u8], object_size: u64) -> Result<DirectoryRange> {
     }
     if len > MAX_DIRECTORY_BYTES {
         return Err(too_large(format!(
-            "the central directory of the zip has {len} bytes; it may have at most {MAX_DIRECTORY_BYTES}"
+            "the list of files in the zip of the cloud assembly has {len} bytes; it may have at most \
+             {MAX_DIRECTORY_BYTES}"
         )));
     }
     Ok(DirectoryRange { offset, len })
@@ -272,7 +276,8 @@ pub fn check_method(entry: &ZipEntry) -> Result<()> {
         Method::Other(method) => Err(damaged(
             entry,
             &format!(
-                "is encrypted or compressed by method {method}; cdkd reads only stored and deflated files"
+                "is encrypted or uses an unsupported compression (method {method}); cdkd reads only \
+                 stored and deflated files"
             ),
         )),
     }
@@ -281,7 +286,7 @@ pub fn check_method(entry: &ZipEntry) -> Result<()> {
 /// Creates the error for an entry that cannot be read.
 pub fn damaged(entry: &ZipEntry, why: &str) -> Error {
     Error::new(Code::InvalidAssembly, format!("`{}` in the zip {why}", entry.path))
-        .hint("upload the assembly again")
+        .hint("create the zip again, without encryption and with the default compression, as `zip -r` does")
         .detail("path", entry.path.as_str())
 }
 
@@ -361,19 +366,19 @@ impl ReaderAt for FetchedPart<'_> {
 }
 
 fn invalid_zip(why: &str) -> Error {
-    Error::new(Code::InvalidAssembly, format!("the assembly is not a readable zip: {why}"))
+    Error::new(Code::InvalidAssembly, format!("the cloud assembly is not a readable zip: {why}"))
         .hint("archive the content of `cdk.out` as a zip and upload it again")
 }
 
 fn too_large(message: String) -> Error {
     Error::new(Code::AssemblyTooLarge, message).hint(
-        "check that this is a zip of `cdk.out` as `cdk synth` wrote it; if it is, upload the folder itself \
-         to a prefix",
+        "upload `cdk.out` as a folder (an S3 prefix) instead of a zip, and remove from it what `cdk \
+         synth` did not write",
     )
 }
 
 fn too_many(entries: u64) -> Error {
-    too_large(format!("the assembly has {entries} files; it may have at most {MAX_ENTRIES}"))
+    too_large(format!("the zip of the cloud assembly has {entries} files; it may have at most {MAX_ENTRIES}"))
 }
 
 #[cfg(test)]

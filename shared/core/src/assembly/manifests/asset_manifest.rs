@@ -257,7 +257,8 @@ fn staged(folder: &str, path: &str) -> Result<String> {
     resolve(folder, path).map_err(|error| {
         let synth = NextCommand::synth(None);
         error.hint(format!(
-            "this asset was not copied into the assembly; synthesize all stacks with {synth}, which copies their assets unless `staging` is turned off"
+            "this asset was not copied into the assembly; synthesize all stacks with {synth}, with asset \
+             staging turned on"
         ))
     })
 }

@@ -132,11 +132,14 @@ pub(crate) fn check<'d>(
     let listed = shown.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
     Err(Error::new(
         Code::MissingContext,
-        format!("the assembly was synthesized without {}: {listed}", several(keys.len(), "context value")),
+        format!(
+            "the app's lookups have not run, so it was synthesized without {}: {listed}",
+            several(keys.len(), "context value")
+        ),
     )
     .hint(
-        "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, synthesize and \
-         upload again",
+        "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, and deploy \
+         again",
     )
     .detail("keys", shown))
 }

@@ -11,6 +11,7 @@ use crate::assembly::archive::path::resolve;
 use crate::assembly::fields::{Fields, parse_json};
 use crate::assembly::templates::forget::FORGOTTEN;
 use crate::error::{Code, Error, Result};
+use crate::next_command::NextCommand;
 
 /// The newest schema of cloud assemblies that cdkd understands, as the major version in `manifest.json` and
 /// `*.assets.json`. aws-cdk-lib 2.276.0 writes this one. Each addition to the schema raises the version, and
@@ -174,7 +175,10 @@ pub(super) fn check_version(fields: &Fields<'_>, document: &str) -> Result<Strin
                 "{document} has schema version {version}; this cdkd supports versions up to {MAX_SCHEMA}"
             ),
         )
-        .hint("upgrade cdkd, or synthesize the app with an older version of aws-cdk-lib")
+        .hint(format!(
+            "upgrade cdkd with {}, or synthesize the app with an older version of aws-cdk-lib",
+            NextCommand::upgrade()
+        ))
         .detail("version", version)
         .detail("supported", MAX_SCHEMA));
     }

@@ -139,8 +139,8 @@ impl ManifestWalk<'_> {
                         return Err(Error::new(
                             Code::InvalidAssembly,
                             format!(
-                                "artifact `{id}` names the nested assembly `{inner}`, which another artifact \
-                                 names too"
+                                "the cloud assembly lists the nested assembly `{inner}` twice, the \
+                                 second time as artifact `{id}`"
                             ),
                         ));
                     }
@@ -167,7 +167,10 @@ impl ManifestWalk<'_> {
                 Some(ArtifactKind::Assembly { folder: inner, .. }) => found.extend(self.stacks_below(inner)),
                 Some(ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_)) => {}
                 None => {
-                    let message = format!("an artifact depends on `{id}`, which its manifest does not have");
+                    let message = format!(
+                        "an artifact of the cloud assembly depends on `{id}`, which its `manifest.json` \
+                         does not list"
+                    );
                     return Err(Error::new(Code::InvalidAssembly, message)
                         .detail("artifact", id.as_str())
                         .detail("folder", folder)

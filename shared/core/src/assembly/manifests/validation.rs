@@ -42,7 +42,10 @@ pub(crate) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
     let Some(first) = failures.first() else { return Ok(()) };
     let more = if failures.len() > 1 { format!(" (and {} more)", failures.len() - 1) } else { String::new() };
     Err(Error::new(Code::PolicyValidationFailed, format!("the policy validation has failed: {first}{more}"))
-        .hint("correct this in the app, or acknowledge the validation rule there, and synthesize again")
+        .hint(
+            "correct this in the app, or acknowledge the validation rule in the app; then synthesize \
+             again",
+        )
         .detail("violations", failures.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>()))
 }
 

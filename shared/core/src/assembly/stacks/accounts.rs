@@ -194,9 +194,16 @@ fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
             circle.iter().filter_map(|n| runs.get(*n)).map(|run| run.account.as_str()).collect();
         Error::new(
             Code::CircularDependency,
-            format!("the stacks of accounts depend on each other in a cycle: {}", names.join(" → ")),
+            format!(
+                "these accounts have stacks that depend on each other in a cycle, so one command cannot \
+                 deploy them: {}",
+                names.join(" → ")
+            ),
         )
-        .hint("deploy them with several commands, producers first, each with `--exclusively`")
+        .hint(
+            "deploy the stacks one at a time with `--exclusively`, each after the stacks that it depends \
+             on",
+        )
     })?;
     let mut sorted: Vec<AccountRun> = Vec::new();
     for run in order.levels.iter().flatten().filter_map(|n| runs.get(*n)) {
@@ -247,7 +254,7 @@ impl AccountPlan {
             let (Some(account), Some(id), Some(needs)) =
                 (account.filter(|account| !is_earlier(account)), id.filter(|id| is_plan_id(id)), needs)
             else {
-                return Err(Error::new(Code::InvalidInput, format!("`{part}` is not part of a plan id"))
+                return Err(Error::new(Code::InvalidInput, format!("the plan id is not valid at `{part}`"))
                     .hint(format!("give the whole id that {} printed", NextCommand::plan())));
             };
             plans.push(Self { account, id: id.to_owned(), needs });

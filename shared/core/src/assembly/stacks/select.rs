@@ -203,7 +203,8 @@ impl StackSelector {
                 several => {
                     let labels: Vec<String> = several.iter().map(|n| self.label(*n)).collect();
                     notices.push(format!(
-                        "{by} imports `{export}`, which {} export; none of them is included",
+                        "{by} imports `{export}`, which {} export; none of them is included, so name the \
+                         right one too if it is not deployed yet",
                         labels.join(" and ")
                     ));
                 }
@@ -381,7 +382,8 @@ impl StackSelector {
                 let by = by.label();
                 if let Some(account) = foreign_account(&self.assembly, &self.request, producer) {
                     let notice = format!(
-                        "stack {label}, which {by} depends on, is left out: it belongs to account {account}"
+                        "stack {label}, which {by} depends on, is left out: it belongs to account \
+                         {account}, and has to be deployed there"
                     );
                     add_notice(&mut self.notices, notice);
                     continue;
@@ -483,7 +485,7 @@ fn list(labels: &[String]) -> String {
 fn every_stack(assembly: &Assembly, request: &Request, notices: &mut Vec<String>) -> Result<BTreeSet<usize>> {
     if assembly.stacks.is_empty() {
         return Err(Error::new(Code::StackNotFound, "the assembly has no stacks")
-            .hint("upload the `cdk.out` of an app with a stack"));
+            .hint("add a stack to the app, and synthesize it again"));
     }
     let all: Vec<usize> = (0..assembly.stacks.len()).collect();
     keep_own_account(assembly, request, &all, notices)
@@ -544,7 +546,10 @@ fn keep_own_account(
         {
             add_notice(
                 notices,
-                format!("stack {} is left out: it belongs to account {account}", stack.label()),
+                format!(
+                    "stack {} is left out: it belongs to account {account}, and has to be deployed there",
+                    stack.label()
+                ),
             );
         }
     }
@@ -566,7 +571,8 @@ fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], subjec
         format!("{subject} belongs to account {listed}; this cdkd deploys to {}", request.account),
     )
     .hint(format!(
-        "start the run in that account's cdkd, as {} does, or synthesize with this account as `env.account`",
+        "deploy with the cdkd that is installed in the stack's account, as {} does; or set the stack's \
+         `env.account` to this account",
         NextCommand::deploy()
     ))
     .detail("accounts", accounts.into_iter().collect::<Vec<_>>())
@@ -590,7 +596,8 @@ fn record_key(stack: &AssemblyStack, request: &Request) -> Result<RecordKey> {
         return Err(Error::new(
             Code::InvalidAssembly,
             format!("stack {}: the name of a stack cannot contain `~`", stack.label()),
-        ));
+        )
+        .hint("correct the stack's name in the app"));
     }
     let region = match &stack.artifact.environment.region {
         Some(region) => region.parse().map_err(in_assembly)?,
@@ -610,7 +617,7 @@ fn check_unique(records: &BTreeMap<RecordKey, Vec<&AssemblyStack>>) -> Result<()
         Code::AmbiguousStack,
         format!("the assembly has several stacks `{}` in {}: {listed}", key.stack, key.region),
     )
-    .hint("name one of them by its display name or artifact id")
+    .hint("select one of them by the path shown here")
     .detail("stack", key.stack.as_str())
     .detail("region", key.region.as_str())
     .detail("candidates", paths))

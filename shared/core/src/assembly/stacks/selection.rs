@@ -168,8 +168,12 @@ impl Selection {
 
     /// Keeps the stacks at these positions, in the order of their dependencies.
     fn sort(&mut self, dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Result<()> {
-        let order = sort_into_levels(dependencies, kept)
-            .map_err(|_| Error::new(Code::InternalError, "the stacks of the run have no order"))?;
+        let order = sort_into_levels(dependencies, kept).map_err(|_| {
+            Error::new(
+                Code::InternalError,
+                "cdkd could not put the stacks into the order of their dependencies",
+            )
+        })?;
         let keys: Vec<RecordKey> = self.stacks.iter().map(SelectedStack::key).collect();
         let mut stacks: BTreeMap<usize, SelectedStack> =
             std::mem::take(&mut self.stacks).into_iter().enumerate().collect();

@@ -48,7 +48,11 @@ impl Forgotten<'_> {
         }
         for id in &found {
             if template["Resources"][id]["Type"] == NESTED {
-                return Err(refused(id, "it is a nested stack", "name the resources in it"));
+                return Err(refused(
+                    id,
+                    "it is a nested stack",
+                    "name the resources in the nested stack instead",
+                ));
             }
             template["Resources"].as_object_mut().map(|resources| resources.shift_remove(id));
         }
@@ -88,7 +92,8 @@ impl Forgotten<'_> {
             Some(("Fn::GetAtt", Value::Array(path))) => match path.as_slice() {
                 [Value::String(id), Value::String(attribute)] => self.value(&format!("{id}.{attribute}"))?,
                 [Value::String(id), _] if self.has(id) => {
-                    let hint = "write the name of the attribute into the app, and deploy it first";
+                    let hint = "write the name of the attribute as a literal in the app, deploy that, \
+                     and try again";
                     return Err(refused(
                         id,
                         "the template uses one of its attributes by a computed name",
@@ -152,17 +157,20 @@ impl Forgotten<'_> {
             Some(attribute) => self.known.attribute(&place, attribute)?,
             None => self.known.reference(&place),
         };
-        let hint = "remove the references to it from the app, and deploy that first";
+        let hint = "remove the references to the resource from the app, deploy that, and try again";
         if node.secrets().iter().any(|secret| secret.minted.is_some()) {
             return Err(refused(logical_id, &format!("the template uses its secret `{name}`"), hint));
         }
         let value = node.stored();
-        value.map(Some).map_err(|_| refused(logical_id, &format!("`{name}` is not in the state"), hint))
+        value.map(Some).map_err(|_| {
+            refused(logical_id, &format!("the template uses `{name}`, whose value cdkd has not stored"), hint)
+        })
     }
 }
 
 fn refused(logical_id: &str, why: &str, hint: &str) -> Error {
-    Error::new(Code::InvalidInput, format!("cdkd cannot forget `{logical_id}`, because {why}")).hint(hint)
+    Error::new(Code::InvalidInput, format!("cdkd cannot stop managing `{logical_id}`, because {why}"))
+        .hint(hint)
 }
 
 #[cfg(test)]

@@ -190,7 +190,10 @@ fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Res
 }
 
 fn unusable(file: &str, problem: &str) -> Error {
-    Error::new(Code::InvalidTemplate, format!("the template includes `{file}`, which {problem}"))
+    Error::new(Code::InvalidTemplate, format!("the template includes `{file}`, which {problem}")).hint(
+        "a file for `AWS::Include` has to be one JSON or YAML object, with long forms such as `Fn::Sub`, \
+         and no further includes",
+    )
 }
 
 fn unknown_location(location: &Value) -> Error {

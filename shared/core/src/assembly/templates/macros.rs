@@ -129,7 +129,11 @@ impl SelectedStack {
                 && self.parameters.get(*name).is_some_and(|used| *used != as_text(value))
         };
         let Some((name, _)) = inherited.iter().find(differs) else { return Ok(()) };
-        let message = format!("the macros of the renamed stack `{}` need the value of `{name}`", self.name);
+        let message = format!(
+            "the stack was renamed to `{}`, and its macros need the value of the parameter `{name}` \
+             before cdkd can copy it from the old stack",
+            self.name
+        );
         Err(Error::new(Code::MissingParameter, message)
             .hint(format!("give it once more, with `--parameters {}:{name}=VALUE`", self.name)))
     }
@@ -254,9 +258,13 @@ pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
         expansion.own_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
     let Some(name) = refused.first() else { return Ok(()) };
     let all = [allowed, &refused].concat().join(",");
-    Err(Error::new(Code::UnsupportedIntrinsic, format!("the installation does not allow the macro `{name}`"))
-        .place(&TemplateLocation::stack(expansion.stack.as_str()))
-        .hint(format!(
-            "a macro runs code even in a plan, so an administrator has to add it to the parameter `Macros`, which is then `{all}`"
-        )))
+    Err(Error::new(
+        Code::UnsupportedIntrinsic,
+        format!("the template uses the macro `{name}`, and cdkd's installation does not allow the macro"),
+    )
+    .place(&TemplateLocation::stack(expansion.stack.as_str()))
+    .hint(format!(
+        "a macro runs code even in a plan, so an administrator has to allow it, by setting the \
+         installation's parameter `Macros` to `{all}`"
+    )))
 }

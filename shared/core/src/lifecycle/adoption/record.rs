@@ -125,9 +125,8 @@ impl Engine<'_> {
                 "`{}` has a different {fixed} than `{id}` has in the app, so the next deploy would replace it",
                 state.id()
             );
-            return Err(
-                Error::new(Code::CannotAdopt, message).hint("change the app to match the existing resource")
-            );
+            return Err(Error::new(Code::CannotAdopt, message)
+                .hint("change the app to match the existing resource, and import it again"));
         }
         // A required property that AWS does not return, such as code, cannot be set back.
         let known: Vec<&String> = names
@@ -142,8 +141,8 @@ impl Engine<'_> {
         state.set_marked(&properties, &target.placeholders);
         state.add_changed_by_hand(names.iter().map(String::as_str));
         let warning = format!(
-            "the import does not change `{id}`; the next deploy sets its {}, and a rollback does not undo that; \
-             settings that the app does not specify stay as they are",
+            "the imported `{id}` differs from the app, and the import does not change it. The next \
+             deploy sets its {}, and a rollback does not undo that; check these values first",
             names.join(", ")
         );
         self.log.warn(id, warning);
@@ -155,7 +154,7 @@ impl Engine<'_> {
         check_id_of_policy(target.address, &target.desired, state.id())?;
         if let Some(owner) = self.other_stack_with(target, state).await? {
             let message =
-                format!("`{}` cannot be taken over, because {owner} already manages it", target.address);
+                format!("`{}` cannot be imported, because {owner} already manages it", target.address);
             return Err(Error::new(Code::CannotAdopt, message)
                 .hint("add the statements to the policy of that stack instead"));
         }
@@ -229,8 +228,9 @@ impl Engine<'_> {
                 .is_some_and(|place| handler_properties(&lifted, place.stack, &record).is_some());
         if !can_remain {
             let warning = format!(
-                "`{address}` cannot stay in its CloudFormation stack, because its properties contain a secret; if \
-                 you give the stack back to CloudFormation, the resource has to be created again"
+                "the custom resource `{address}` cannot stay in its CloudFormation stack, because its \
+                 properties contain a secret. No action is needed, but if you return the stack to \
+                 CloudFormation, the resource has to be created again"
             );
             self.log.warn(address, warning);
         }
@@ -268,8 +268,9 @@ impl Engine<'_> {
             self.log.warn(
                 address,
                 format!(
-                    "CloudFormation cannot return `{name}` of `{address}` as a string or a \
-                list; resources that use it keep their current value"
+                    "CloudFormation cannot return `{name}` of `{address}` as a string or a list, so cdkd \
+                     does not know this attribute. Resources that use it keep their current value; no \
+                     action is needed"
                 ),
             );
         }

@@ -56,7 +56,7 @@ impl Engine<'_> {
         };
 
         let why = if state.properties()["ServiceToken"] != target.desired["ServiceToken"] {
-            "its handler changes"
+            "its `ServiceToken` changes"
         } else if handler_properties(&target.node(), address.stack, &self.record()).is_none() {
             "its properties contain a secret"
         } else if state.attributes().values().any(|value| value == MASK) {
@@ -92,8 +92,11 @@ impl Engine<'_> {
     fn warn_of_leaving(&self, id: &ResourceAddress, why: &str) {
         self.log.warn(
             id,
-            format!("`{id}` is removed from its CloudFormation stack, because {why}; if you give the stack back to \
-                CloudFormation, the resource has to be created again"),
+            format!(
+                "the custom resource `{id}` is removed from its CloudFormation stack, because {why}; \
+                 cdkd manages it directly from now on. If you return the stack to CloudFormation, the \
+                 resource has to be created again"
+            ),
         );
     }
 
@@ -109,10 +112,14 @@ impl Engine<'_> {
 
         if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
             let Address { stack, logical_id } = address;
-            let message =
-                format!("`{logical_id}` could not be removed from the CloudFormation stack `{stack}`");
-            return Err(Error::new(Code::ProvisioningFailed, message)
-                .hint("try again; the events of that stack may say why"));
+            let message = format!(
+                "the custom resource `{logical_id}` stayed in the CloudFormation stack `{stack}` when \
+                 that was adopted. cdkd now has to manage it directly, but it could not be removed from \
+                 that stack"
+            );
+            return Err(Error::new(Code::ProvisioningFailed, message).hint(
+                "try again; if it fails again, see that stack's events in the CloudFormation console",
+            ));
         }
         Ok(End::Done)
     }
@@ -137,7 +144,8 @@ fn out_of_reach(key: &RecordKey, Address { stack, logical_id }: Address<'_>, sta
         state.id()
     );
     let hint = format!(
-        "delete it yourself if it still exists, and let cdkd forget it with {}, or with `--retain {logical_id}` in a destroy",
+        "delete the resource yourself if it still exists, and remove it from the stack with {}; in a \
+         destroy, add `--retain {logical_id}` instead",
         NextCommand::release_resource(key, logical_id)
     );
     Error::new(Code::ProvisioningFailed, message).hint(hint)

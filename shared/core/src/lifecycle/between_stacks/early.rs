@@ -83,8 +83,11 @@ impl Engine<'_> {
     }
 
     pub(crate) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
-        let warning =
-            format!("an early create is tried again after the stacks before it: {}", error.message());
+        let warning = format!(
+            "cdkd tried to create `{address}` ahead of the stacks that its stack depends on, and tries \
+             again after them; no action is needed. The first try failed: {}",
+            error.message()
+        );
         self.log.warn(address, warning);
     }
 }

@@ -48,7 +48,7 @@ impl Engine<'_> {
             format!("{problem} of {producer}, from which `{importer}` imports"),
         )
         .hint(format!(
-            "deploy `{}` and `{importer}` again, which replaces a resource that has failed",
+            "deploy `{}` and `{importer}` again; if the resource has failed, that deploy replaces it",
             producer.stack
         ))
     }

@@ -19,7 +19,8 @@ impl Engine<'_> {
             let type_name = state.type_name();
             let id = state.id();
             let warning = format!(
-                "the {type_name} `{id}` of `{logical_id}` is not deleted here, because it was being moved to `{to}`"
+                "the {type_name} `{id}` of `{logical_id}` is not deleted, because an interrupted deploy \
+                 was moving it to `{to}`; delete it yourself if no stack needs it"
             );
             self.log.warn(logical_id, warning);
             return Ok(self.change(left.leaves()).await?.did(Work::Retain));
@@ -28,10 +29,13 @@ impl Engine<'_> {
             own.has_same_id(state) && own.arrival().is_some_and(|arrival| !arrival.published)
         };
         if there.resource_states().any(|(_, own)| is_waiting(own)) {
-            let message =
-                format!("`{logical_id}` has moved to `{to}`, and that stack has not been deployed since");
+            let message = format!(
+                "an earlier deploy began to move `{logical_id}` to `{to}`, but did not finish deploying \
+                 that stack"
+            );
             let hint = format!(
-                "finish the move, or undo it: deploy `{}` and `{}` in one run, or whichever of them the app still has",
+                "deploy `{}` and `{}` in one command, leaving out a stack that the app no longer has; \
+                 the resource ends up where the app now defines it",
                 self.key().stack,
                 to.stack
             );
@@ -70,10 +74,12 @@ impl Engine<'_> {
             if facts(state.type_name()).identity.is_attachment { None } else { state.former_stack() };
         let Some(former) = former else { return Ok(()) };
         if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(state)) {
-            let message = format!("`{logical_id}` was moved from `{former}`, which may still use it");
-            let hint = format!(
-                "deploy `{former}`, or destroy it if the app no longer has it; then start this run again"
+            let message = format!(
+                "`{logical_id}` cannot be deleted yet: it was moved from the stack `{former}`, which may \
+                 still use it"
             );
+            let hint =
+                format!("deploy `{former}`, or destroy it if the app no longer has it; then try again");
             return Err(Error::new(Code::CannotMove, message)
                 .hint(hint)
                 .detail("logicalId", logical_id.as_str()));

@@ -117,7 +117,7 @@ impl Engine<'_> {
             }
             Ending::Await => self.log.begin_wait_for_service(&intent.address),
             Ending::Leave => {
-                let message = "cdkd stopped waiting for the update".to_owned();
+                let message = "cdkd stopped waiting for the update, which AWS may still finish".to_owned();
                 let status = Status::Failed { code: CANCELLED.to_owned(), message };
                 return Ok(Progress { status, ..progress });
             }
@@ -127,18 +127,24 @@ impl Engine<'_> {
 
     fn stop_waiting_for_handler(&self, intent: &Intent, progress: Progress) -> Progress {
         let address = &intent.address;
-        let mut warning = format!("the handler of `{address}` has not responded, and may still be running");
+        let mut warning = format!(
+            "cdkd stopped waiting for a custom resource: the handler of `{address}` has not responded, \
+             and may still be running"
+        );
 
         match intent.operation {
             Operation::Create => {
-                warning.push_str("; anything that it creates stays in AWS, outside of any stack");
+                warning.push_str(
+                    "; anything that it creates stays in AWS, outside of any stack, so delete that \
+                     yourself",
+                );
             }
             Operation::Update => warning.push_str("; the next deploy sends its properties again"),
             Operation::Delete => {}
         }
         self.log.warn(address, warning);
 
-        let message = "cdkd stopped waiting for the handler".to_owned();
+        let message = "cdkd stopped waiting for the handler of the custom resource".to_owned();
         Progress {
             status: Status::Failed { code: CANCELLED.to_owned(), message },
             identifier: None,

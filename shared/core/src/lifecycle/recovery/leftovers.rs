@@ -107,7 +107,9 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
         Ok(Ownership::Foreign(
-            "cdkd cannot confirm that it is still the resource whose delete failed, since only its name matches".to_owned(),
+            "an earlier delete failed, and cdkd cannot confirm that the resource with this name is still \
+             the same one"
+                .to_owned(),
         ))
     }
 
@@ -152,7 +154,8 @@ impl Engine<'_> {
         if self.is_leaving() {
             let destroy = NextCommand::destroy([self.key()]);
             return format!(
-                "running this deploy again, or {destroy}, tries the delete once more, and then leaves the resource in AWS"
+                "fix the cause, then repeat this deploy or run {destroy}; if the delete fails once more, \
+                 the resource is left in AWS"
             );
         }
 
@@ -160,7 +163,8 @@ impl Engine<'_> {
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
         let left_alone = if is_custom(left.state.type_name()) {
-            "later deploys do not try again, and stop tracking it once its handler is removed from the stack"
+            "later deploys do not try again, and stop tracking it once the custom resource's provider is \
+             removed from the stack"
         } else {
             "later deploys do not try again"
         };

@@ -112,7 +112,8 @@ impl Engine<'_> {
 
         let address = target.address;
         let message = format!(
-            "RDS will update `{address}` ({}) with the pending {}, and Cloud Control cannot cancel that",
+            "RDS will update `{address}` ({}) with the pending {} from an earlier deploy, and cdkd \
+             cannot cancel that",
             target.type_name(),
             pending.join(", ")
         );
@@ -120,9 +121,7 @@ impl Engine<'_> {
 
         if target.restores.is_some() {
             let error = Error::new(Code::ProvisioningFailed, message);
-            return Err(error
-                .hint(format!("{advice}, and deploy the template that you want"))
-                .detail("logicalId", address));
+            return Err(error.hint(format!("{advice}, and deploy again")).detail("logicalId", address));
         }
         self.log.warn(address, format!("{message}; {advice}"));
         Ok(())

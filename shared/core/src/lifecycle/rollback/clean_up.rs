@@ -26,9 +26,11 @@ impl Rollback<'_> {
         if self.scope == UndoScope::WithoutDeletes
             && deletes.iter().any(|step| step.operation == Operation::Delete)
         {
-            let message = "its new resources were kept, because a later stack that was not fully rolled back may use them";
-            let error =
-                Error::new(Code::StackHasActiveImportsError, message).hint("deploy the app that you want");
+            let message = "the rollback kept this stack's new resources, because a later stack was not \
+             fully rolled back and may use them";
+            let error = Error::new(Code::StackHasActiveImportsError, message).hint(
+                "deploy a working version of the app, which deletes the resources that it does not have",
+            );
             return Err(self.add_that_restore_succeeded(error));
         }
 

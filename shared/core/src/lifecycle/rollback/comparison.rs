@@ -21,9 +21,9 @@ impl Rollback<'_> {
             }
             let Some(difference) = self.difference(step) else { continue };
 
-            let message = format!("`{}` ({}) {difference}", step.id, step.type_name);
-            let error =
-                Error::new(Code::ProvisioningFailed, message).hint("deploy the template that you want");
+            let message = format!("after the rollback, `{}` ({}) {difference}", step.id, step.type_name);
+            let error = Error::new(Code::ProvisioningFailed, message)
+                .hint("check the resource in AWS, and deploy a working version of the app");
             differences.push(error.detail("logicalId", &step.id));
         }
         differences
@@ -39,7 +39,7 @@ impl Rollback<'_> {
             }
         }
         if self.engine.has_open_call(address) {
-            return Some("has an AWS call whose result is not known".to_owned());
+            return Some("may still be changed, because the result of a call to AWS is not known".to_owned());
         }
 
         let before = step.before.as_ref()?;
@@ -58,7 +58,8 @@ impl Rollback<'_> {
         }
         if let Some(name) = overwritten_since_import(before, &now) {
             return Some(format!(
-                "keeps its new {name}, because cdkd has not stored the value with which it was imported"
+                "keeps its new {name}, because cdkd does not know the value that it had when it was \
+                 imported"
             ));
         }
         if changed_generator(before, &now).is_some() {
@@ -77,7 +78,7 @@ impl Rollback<'_> {
             && !schema::is_expanded(now.type_name())
         {
             return Some(format!(
-                "was `{}`, which had to be deleted, and is now `{}`",
+                "is a new resource: `{}` had to be deleted, and was created again as `{}`",
                 before.id(),
                 now.id()
             ));

@@ -341,7 +341,8 @@ impl Rollback<'_> {
         state.set_origin(before.origin().cloned());
 
         let warning = format!(
-            "`{address}` was deleted to make room for its replacement; only its properties can be restored"
+            "`{address}` was deleted to make room for its replacement. The rollback creates it again \
+             with its earlier properties, but cannot restore any data"
         );
         engine.log.warn(address, warning);
         let name = before.generated_name().map(Name::Former);
@@ -369,8 +370,8 @@ impl Rollback<'_> {
         users.push("the outputs of the stack".to_owned());
 
         let warning = format!(
-            "the handler of `{address}` returned different values for {} during the rollback; until the next deploy, \
-             the earlier values stay in {}",
+            "the custom resource `{address}` returned different values for {} during the rollback. The \
+             earlier values stay in {}; deploy again to update them",
             names.join(", "),
             users.join(", ")
         );

@@ -23,6 +23,7 @@ use crate::stack_plan::rollback::resources::{Earlier, no_longer_fits};
 use crate::stack_plan::rollback::retained::{attachments, is_on_record};
 use crate::stack_plan::{RequiredChange, Step, identity};
 use crate::state::{DeletionPolicy, ResourceState};
+use crate::text::quoted;
 
 /// An earlier resource that exists, and that is still the stack's own.
 pub(crate) struct Returning {
@@ -64,7 +65,10 @@ impl Deploy<'_> {
         let Some(returning) = found else {
             engine.log.warn(
                 id,
-                format!("`{id}` cannot reuse its earlier resource `{physical_id}`, because that resource has been deleted"),
+                format!(
+                    "`{id}` cannot reuse its earlier resource `{physical_id}`, because that resource has \
+                     been deleted; the deploy continues without it"
+                ),
             );
             return Ok(None);
         };
@@ -78,7 +82,10 @@ impl Deploy<'_> {
                 let because = because.join(", ");
                 engine.log.warn(
                     id,
-                    format!("`{id}` does not reuse its earlier resource `{physical_id}`, because its {because} is different now"),
+                    format!(
+                        "`{id}` does not reuse its earlier resource `{physical_id}`, because the \
+                         template now has a different {because}; the deploy continues without it"
+                    ),
                 );
                 Ok(None)
             }
@@ -229,7 +236,10 @@ impl Engine<'_> {
             let message =
                 format!("`{id}` cannot reuse its earlier resource `{}`, because {why}", retained.id());
             return Err(Error::new(Code::ProvisioningFailed, message)
-                .hint("if it is the right resource, take it over with `--adopt STACK:LOGICAL_ID=ID`")
+                .hint(format!(
+                    "if it is the right resource, import it by deploying with `--adopt {}`",
+                    quoted(&format!("{}:{id}={}", self.key().stack, retained.id()))
+                ))
                 .detail("logicalId", id));
         }
         state.set_attributes(attributes(&target.schema, &live));

@@ -327,9 +327,13 @@ impl Carry {
         let is_readable =
             self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
         match self.intent.operation {
-            Operation::Update if is_readable => {
-                self.fail(None, "NotKnown", "AWS no longer has the status of the request", true)
-            }
+            Operation::Update if is_readable => self.fail(
+                None,
+                "NotKnown",
+                "an earlier deploy started this update, and AWS no longer reports how it ended; deploy \
+                 again",
+                true,
+            ),
             Operation::Create if is_readable && self.intent.identifier.is_some() => self.check_existence(0),
             _ => Next::failed(unknown(&self.intent)),
         }
@@ -567,7 +571,10 @@ impl Carry {
             && *operation == Operation::Update
             && schema::is_custom(type_name)
         {
-            let message = format!("{}; its handler may have left `{other}` in AWS", error.message());
+            let message = format!(
+                "{}; its handler may have left `{other}` in AWS, so check for that resource",
+                error.message()
+            );
             error = error.with_message(message);
         }
 

@@ -246,42 +246,53 @@ pub(crate) fn failed_call(
         _ if operation == Operation::Delete && message.contains("not empty") => &format!(
             "empty it and run the same command again, or keep it with {retain} or `RemovalPolicy.RETAIN`"
         ),
-        _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => {
-            "an earlier delete of this resource failed, so CloudFormation cannot update its stack: replace the \
-             resource, with a new name or with `--recreate`"
-        }
+        _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => &format!(
+            "an earlier delete of this resource failed, so it cannot be updated; replace it by deploying \
+             with `--recreate {address}`"
+        ),
         "AlreadyExists" if equal_version(message).is_some() => {
             "Lambda publishes a version only after a change: change anything in the function, such as its \
              description; if only the logical id of the version changed, deploy with `--moves auto`"
         }
         "AlreadyExists" => {
-            "a resource with that name exists: rename one of them, or take it over with `--adopt`, or with \
-             `--import-existing-resources` if the app retains it and its name is known before the deploy; \
-             if only its logical id changed, deploy with `--moves auto`"
+            "a resource with that name exists: choose another name. If you only renamed the construct, \
+             deploy with `--moves auto`; to import the existing resource, deploy with `--adopt \
+             STACK:LOGICAL_ID=ID` (`--import-existing-resources` finds only retained resources with a \
+             fixed name)"
         }
         "AccessDenied" | "AccessDeniedException" if services::has_both_ways(type_name) => {
-            "give the role `cdkd-exec` the permission (parameter `ExecPolicies` of the installation); if it may call the service only through CloudFormation, set the parameter `ServiceCalls=off`"
+            "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \
+             cdkd's installation; if your policies allow this service only through CloudFormation, set \
+             the parameter `ServiceCalls=off`"
         }
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
-            "give the role `cdkd-exec` the permission (parameter `ExecPolicies` of the installation)"
+            "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \
+             cdkd's installation"
         }
-        "InvalidRequest" | "ValidationException" => "correct the property that the message names",
-        "HandlerNotAsked" if operation == Operation::Delete => {
-            &format!("deploy the handler again, or leave the resource behind with {retain}")
+        "InvalidRequest" | "ValidationException" => {
+            "AWS rejected the request; correct what its message names, and try again"
         }
+        "HandlerNotAsked" if operation == Operation::Delete => &format!(
+            "cdkd could not invoke the custom resource's provider; deploy the provider again, or leave \
+             the resource behind with {retain}"
+        ),
         "HandlerFailed" | "HandlerSilent" | "HandlerNotAsked" => {
-            "this error comes from the handler of the custom resource; see its log for details"
+            "this error comes from the handler of the custom resource; see its log in CloudWatch, fix \
+             the cause, and try again"
         }
         "NotFound" if operation == Operation::Update => &format!(
             "if the resource was deleted by hand, {} creates it again",
             NextCommand::revert_drift([key])
         ),
         CANNOT_IMPORT => {
-            "fix the cause that keeps CloudFormation from importing the resource, or replace the resource with `--recreate`"
+            "cdkd makes this change in a temporary CloudFormation stack; fix what keeps that stack from \
+             importing the resource, or replace the resource with `--recreate`"
         }
-        CANCELLED => "the request was cancelled; deploy the app that you want",
-        "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
-        _ => "the message comes from the AWS service; correct the cause and start the run again",
+        CANCELLED => "the request was cancelled; deploy again when you are ready",
+        "ServiceLimitExceeded" => {
+            "raise the quota in Service Quotas, or delete resources that you do not need; then try again"
+        }
+        _ => "the message comes from the AWS service; correct the cause, and try again",
     };
 
     // The error names a nested stack by its record (requirement E8).
@@ -309,13 +320,17 @@ pub(super) fn unknown(intent: &Intent) -> Error {
     Error::new(
         Code::UnknownOutcome,
         format!(
-            "an earlier run started to {} `{}` ({}), and cdkd can no longer determine whether that succeeded",
+            "an earlier deploy started to {} `{}` ({}) and was interrupted; cdkd can no longer determine \
+             whether that succeeded",
             intent.operation.name(),
             intent.address,
             intent.type_name
         ),
     )
-    .hint("look for the resource by its tag `cdkd:logical-id`; delete it if it exists but is not in the state, then remove the journal of the stack")
+    .hint(
+        "find the resource in AWS by its tag `cdkd:logical-id`, and delete it unless the stack lists it. \
+         Then delete the stack's folder below `cdkd-journal/` in cdkd's state bucket, and deploy again",
+    )
     .detail("logicalId", &intent.address)
     .detail("type", &intent.type_name)
 }

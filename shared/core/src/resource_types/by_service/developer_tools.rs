@@ -35,8 +35,9 @@ fn warning_about_pipeline(id: &str, desired: &Value) -> Option<String> {
     let deploys = actions.into_iter().any(|action| action["ActionTypeId"]["Provider"] == "CloudFormation");
     deploys.then(|| {
         format!(
-            "the pipeline `{id}` deploys with CloudFormation, which would create cdkd's stacks a second time; change \
-             it to start the state machine `cdkd-deploy` instead"
+            "the pipeline `{id}` deploys with CloudFormation, and would create a second copy of any \
+             stack that cdkd manages; for those stacks, let it start the state machine `cdkd-deploy` \
+             instead"
         )
     })
 }

@@ -100,6 +100,7 @@ fn statement(permission: &Value) -> Value {
 
 fn replicated_version(name: &str) -> String {
     format!(
-        "the version `{name}` of a function still has replicas at edge locations, so it stays until its function is deleted"
+        "the Lambda@Edge version `{name}` still has replicas at edge locations, so it stays until its \
+         function is deleted; no action is needed"
     )
 }

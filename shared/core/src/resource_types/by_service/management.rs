@@ -34,7 +34,10 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::ServiceCatalogAppRegistry::ResourceAssociation",
         plan: PlanFacts {
             is_passed_over: Some(adds_own_stack),
-            passed_over_because: Some("AppRegistry applications can contain only CloudFormation stacks"),
+            passed_over_because: Some(
+                "AppRegistry applications can contain only CloudFormation stacks; the rest of the stack \
+                 is deployed as usual",
+            ),
             ..PlanFacts::ORDINARY
         },
         ..ORDINARY

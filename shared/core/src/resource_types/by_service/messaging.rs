@@ -223,6 +223,7 @@ fn event_rule_arn(account: &Account, region: &Region, reference: &str) -> String
 
 fn unconfirmed_subscription(name: &str) -> String {
     format!(
-        "nobody has confirmed the subscription `{name}`, so it cannot be deleted; Amazon SNS removes it after 48 hours"
+        "nobody has confirmed the subscription `{name}`, so it cannot be deleted; Amazon SNS removes it \
+         after 48 hours, and no action is needed"
     )
 }

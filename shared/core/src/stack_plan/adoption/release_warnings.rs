@@ -29,7 +29,8 @@ fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
     }
 
     Some(format!(
-        "CloudFormation cannot import `{}` ({}), so `cdkdctl release` is refused as long as the stack has it",
+        "CloudFormation cannot import `{}` ({}), so you cannot return the stack to CloudFormation with \
+         `cdkdctl release` while it has this resource; deploys are not affected",
         step.id, step.type_name
     ))
 }
@@ -52,12 +53,16 @@ fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
     let changes_handler = state.properties()["ServiceToken"] != step.desired["ServiceToken"];
     let consequence = match step.operation {
         Operation::Replace => "its replacement will not be in that stack",
-        Operation::Update if changes_handler => "is removed from that stack if its handler changes",
+        Operation::Update if changes_handler => {
+            "a change of its `ServiceToken` removes it from that \
+         stack"
+        }
         _ => return None,
     };
 
     Some(format!(
-        "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}; `cdkdctl release` may then be refused",
+        "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}; this matters \
+         only if you return the stack to CloudFormation, because `cdkdctl release` may then be refused",
         step.id
     ))
 }
@@ -77,7 +82,8 @@ fn for_move(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Opti
     }
 
     Some(format!(
-        "`{id}` stays in the CloudFormation stack `{}` as `{}`; `cdkdctl release` is refused until it moves back",
+        "`{id}` has moved in the app, but stays in the CloudFormation stack `{}` as `{}`; to return the \
+         stack to CloudFormation with `cdkdctl release`, you would have to move it back first",
         in_cloudformation.stack, in_cloudformation.logical_id
     ))
 }

@@ -57,7 +57,8 @@ impl FixedName<'_> {
     pub fn unreadable(&self, key: &RecordKey, reason: &str) -> Error {
         let message = format!("cdkd cannot find out whether `{}` exists: {reason}", self.name);
         cannot_adopt(key, &self.step.address, message).hint(
-            "allow the role `cdkd-exec` to read it; or leave out `--import-existing-resources`, and name the resources with `--adopt`",
+            "allow the role `cdkd-exec` to read this resource, or deploy without \
+             `--import-existing-resources`",
         )
     }
 }
@@ -96,8 +97,12 @@ fn plan_import(
         if state.id() == physical_id {
             return Ok(());
         }
-        let message = format!("`{address}` is already in the state, as `{}`", state.id());
-        return Err(cannot_adopt(&plan.key, address, message));
+        let message = format!(
+            "`{physical_id}` cannot be imported, because `{address}` is already deployed, as `{}`",
+            state.id()
+        );
+        let hint = "to import that resource as well, add a construct with another id for it";
+        return Err(cannot_adopt(&plan.key, address, message).hint(hint));
     }
 
     let Some(step) = plan.applies.iter_mut().find(|step| step.address == *address) else {
@@ -109,7 +114,8 @@ fn plan_import(
 
     if step.provisioner.has_parts() {
         plan.warnings.push(format!(
-            "the next deploy overwrites the policy of `{address}`, and a rollback does not restore its current statements"
+            "after the import, the next deploy overwrites the policy of `{address}`, and a rollback does \
+             not restore its current statements; add those that you need to the app first"
         ));
     }
     turn_into_adoption(step, physical_id);
@@ -136,9 +142,10 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
         return check_id_of_policy(&step.address, &step.desired, physical_id);
     }
 
-    let hint = "leave it out of `adopt`, and write its name or ARN into the app instead";
+    let hint = "deploy without importing this resource; to use the existing one, refer to it by its name \
+     or ARN in the app";
     if !step.provisioner.has_schema() {
-        let message = format!("a resource of the type {} cannot be taken over", step.type_name);
+        let message = format!("a resource of the type {} cannot be imported", step.type_name);
         return Err(Error::new(Code::CannotAdopt, message).hint(hint));
     }
 
@@ -176,23 +183,29 @@ pub(crate) fn check_id_of_policy(
         }
     }
 
-    let message =
-        format!("`{physical_id}` is neither a queue or a topic of `{address}`, nor its `PolicyName`");
-    Err(Error::new(Code::CannotAdopt, message))
+    let message = format!("the policy `{address}` cannot be imported with the id `{physical_id}`");
+    Err(Error::new(Code::CannotAdopt, message)
+        .hint("as the id, give the policy's `PolicyName`, or one of its `Queues` or `Topics`"))
 }
 
 fn not_in_template(plan: &Plan, address: &ResourceAddress) -> Error {
-    let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{address}`"));
+    let error =
+        Error::new(Code::CannotAdopt, format!("the template has no resource `{address}` to import into"));
 
     let candidates = plan.applies.iter().map(|step| &step.address);
     match nearest(address, candidates) {
         Some(similar) => error.hint(format!("did you mean `{similar}`?")),
-        None => error,
+        None => error.hint("add the resource to the app, and name it by its logical id"),
     }
 }
 
 /// Returns the error for a resource whose Cloud Control identifier does not follow from its physical id.
 pub(crate) fn no_identifier(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> Error {
-    let message = format!("the identifier of `{id}` ({type_name}) cannot be determined from `{physical_id}`");
-    Error::new(Code::CannotAdopt, message)
+    let message = format!(
+        "`{id}` ({type_name}) cannot be imported, because its Cloud Control identifier cannot be \
+         determined from `{physical_id}`"
+    );
+    Error::new(Code::CannotAdopt, message).hint(
+        "remove the resource from the app with `RemovalPolicy.RETAIN`, and refer to it by its name or ARN",
+    )
 }

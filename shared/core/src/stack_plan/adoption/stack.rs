@@ -8,6 +8,7 @@ use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey};
+use crate::next_command::NextCommand;
 use crate::provider::single_resource_stack::has_to_remain;
 use crate::stack_plan::build::is_passed_over;
 use crate::stack_plan::checks::validation::place;
@@ -25,16 +26,26 @@ pub fn adopt(plan: &mut Plan, physical_ids: &IndexMap<ResourceAddress, PhysicalI
 
     for step in &plan.deletes {
         let address = &step.address;
-        let message = format!("`{address}` is in the state, but CloudFormation does not have it any more");
-        errors.push(cannot_adopt(&plan.key, address, message));
+        let message = format!(
+            "an interrupted adoption included `{address}`, but CloudFormation does not have it any more"
+        );
+        let hint = format!(
+            "undo that adoption with {}, and adopt the stack again",
+            NextCommand::release([&plan.key])
+        );
+        errors.push(cannot_adopt(&plan.key, address, message).hint(hint));
     }
 
     for step in &mut plan.applies {
         if let Some(physical_id) = physical_ids.get(&step.address) {
             turn_into_adoption(step, physical_id);
         } else {
-            let message = format!("CloudFormation has no resource for `{}` of the template", step.address);
-            errors.push(cannot_adopt(&plan.key, &step.address, message));
+            let message = format!(
+                "`{}` is in the template, but the deployed CloudFormation stack has no such resource",
+                step.address
+            );
+            let hint = "bring the stack up to date with `cdk deploy`, and adopt it again";
+            errors.push(cannot_adopt(&plan.key, &step.address, message).hint(hint));
         }
     }
 
@@ -64,8 +75,8 @@ pub fn warn_of_remaining_resources(plan: &mut Plan, adopted: &AdoptedStack) {
     }
 
     let warning = format!(
-        "CloudFormation keeps {} of {}, because it could never import such resources again; cdkd changes and deletes \
-         them through CloudFormation",
+        "CloudFormation keeps {} of {}, because it could not import such resources if you ever returned \
+         the stack. No action is needed: cdkd changes and deletes them through CloudFormation",
         left.join(", "),
         plan.key
     );
@@ -88,8 +99,11 @@ pub fn check_adoption(
 
     for address in physical_ids.keys() {
         if has_false_condition(tree, address) {
-            let message =
-                format!("CloudFormation has `{}`, but its condition is false", address.logical_id());
+            let message = format!(
+                "the CloudFormation stack has `{}`, but its condition is false with the current \
+                 parameter values",
+                address.logical_id()
+            );
             let hint = "give the parameters the values with which the stack was deployed";
             errors.push(cannot_adopt(&plan.key, address, message).hint(hint));
         }

@@ -349,10 +349,14 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
         others.retain(|item| !own.iter().any(|known| is_same_item(type_name, item, known)));
 
         if live[&name] == MASK || others.iter().any(|item| item.to_string().contains(MASK)) {
-            let message =
-                format!("other resources have put a secret into `{name}`, which an update would lose");
-            return Err(Error::new(Code::ProvisioningFailed, message)
-                .hint("refer to secrets by their ARNs in policies, not by their values"));
+            let message = format!(
+                "`{name}` has an entry that this resource's template did not add and that contains a \
+                 secret; an update would lose that entry"
+            );
+            return Err(Error::new(Code::ProvisioningFailed, message).hint(
+                "remove the secret's value from that entry, refer to the secret by its ARN instead, and \
+                 deploy again",
+            ));
         }
 
         if !others.is_empty() {

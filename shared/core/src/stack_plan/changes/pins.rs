@@ -25,13 +25,14 @@ impl Pin {
     /// Returns the warning about a pinned snapshot whose source has changed.
     pub fn warning(self, snapshot: &ResourceAddress, source: &ResourceAddress) -> String {
         let reason = match self {
-            Self::SeveralSnapshots => "the template has several of them",
+            Self::SeveralSnapshots => "the template has several versions or deployments of it",
             Self::OtherCode => "a new one would publish other code",
             Self::UnknownCode => "cdkd does not know whether a new one would publish other code",
         };
         format!(
-            "`{snapshot}` holds an earlier configuration of `{source}`, because {reason}; resources of other stacks \
-             that it refers to cannot be deleted; `--recreate {snapshot}` recreates it"
+            "`{snapshot}` keeps an earlier configuration of `{source}`, because {reason}. Other stacks \
+             cannot delete what that configuration refers to; to update it, deploy with `--recreate \
+             {snapshot}`"
         )
     }
 }

@@ -150,13 +150,17 @@ pub fn check_identity(
     Err(Error::new(
         Code::CustomNamedResourceReplacement,
         format!(
-            "this {} has to be replaced because of {}, but its {} is fixed, so the new one cannot exist beside the old one",
+            "this {} has to be replaced because of {}, but its {} is fixed, so the replacement cannot be \
+             created while the old resource exists",
             schema.type_name,
             because.join(", "),
             fixed.join(" and "),
         ),
     )
-    .hint(format!("change {} as well, or take it out of the template so that cdkd names the resource", fixed.join(" or ")))
+    .hint(format!(
+        "change {} as well, or take it out of the template so that cdkd names the resource",
+        fixed.join(" or ")
+    ))
     .detail("type", &schema.type_name)
     .detail("because", because.to_vec())
     .detail("fixed", fixed))

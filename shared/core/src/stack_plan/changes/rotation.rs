@@ -78,8 +78,8 @@ fn generates_new_value(step: &Step) -> Option<&'static str> {
 pub(crate) fn warning_about_new_value(step: &Step) -> Option<String> {
     let name = generates_new_value(step)?;
     Some(format!(
-        "AWS generates a new value for `{}`, because {name} changes; resources that use the current value are not \
-         updated, and a rollback does not restore it",
+        "AWS generates a new value for `{}`, because {name} changes; resources that use the current \
+         value are not updated, and a rollback does not restore it. To keep the value, undo that change",
         step.id
     ))
 }

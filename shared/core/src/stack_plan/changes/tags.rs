@@ -130,10 +130,12 @@ pub fn keep_tags_of_others(
             patch.remove(position);
             return Ok(());
         }
-        let message = "the tags cannot be changed, because tags that were added outside of the app may contain a \
-            secret, which an update would lose";
-        return Err(Error::new(Code::ProvisioningFailed, message)
-            .hint("keep secrets out of tags; if the resource had a secret that is gone, deploy its other changes first"));
+        let message = "the tags cannot be changed: a tag that was added outside of the app may contain a \
+         secret, and an update would lose that tag";
+        return Err(Error::new(Code::ProvisioningFailed, message).hint(
+            "remove any tag that contains a secret; if there is none, deploy the resource's other \
+             changes first, and the tags afterwards",
+        ));
     }
     if others.is_empty() {
         return Ok(());

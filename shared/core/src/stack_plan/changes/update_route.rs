@@ -187,7 +187,8 @@ pub(crate) fn warnings(step: &Step) -> Vec<String> {
     let mut warnings = Vec::new();
     if Route::choose(&schema, state.properties(), &step.desired).begins_with_stack() {
         warnings.push(format!(
-            "CloudFormation updates `{}` in a temporary stack, because Cloud Control cannot make this change; that is slower",
+            "CloudFormation updates `{}` in a temporary stack, because the Cloud Control API cannot make \
+             this change; that is slower, but needs no action",
             step.id
         ));
     }
@@ -195,7 +196,8 @@ pub(crate) fn warnings(step: &Step) -> Vec<String> {
     let kept = irremovable(&schema, state.properties(), &step.desired);
     if !kept.is_empty() {
         warnings.push(format!(
-            "`{}` keeps its current {}, because an update cannot reset it; set the value that you want explicitly",
+            "`{}` keeps its current {}: the template no longer sets a value, but an update cannot reset \
+             it; set the value that you want explicitly",
             step.id,
             kept.join(", ")
         ));

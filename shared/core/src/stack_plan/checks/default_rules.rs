@@ -17,11 +17,13 @@ pub(crate) fn warnings(applies: &[Step], record: &Record, goes_back: bool) -> Ve
             step.before.as_ref().is_some_and(|state| state.found_values().contains_key(EGRESS));
 
         if goes_back && had_default_rule {
-            warnings.push(format!("`{id}` gets its default rule back, which allows all outbound traffic"));
+            warnings.push(format!(
+                "the security group `{id}` gets its default rule back, which allows all outbound traffic"
+            ));
         } else if !has_separate_rule(step, applies, record) {
             warnings.push(format!(
-                "`{id}` loses its last outbound rule, and gets the default rule back only if a failed deploy just \
-                 removed it; to allow all outbound traffic, add that rule to the app"
+                "the security group `{id}` loses its last outbound rule, and may then block all outbound \
+                 traffic; to allow all outbound traffic, add that rule to the app"
             ));
         }
     }

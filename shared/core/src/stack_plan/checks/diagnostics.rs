@@ -73,14 +73,16 @@ impl Finding {
         match mistake {
             Mistake::Missing { path } => Self {
                 message: format!("{type_name} needs the property `{path}`"),
-                hint: "set it".to_owned(),
+                hint: "set it in the app".to_owned(),
                 is_certain: true,
             },
             Mistake::Unknown { path, meant, is_typo } => Self {
                 message: format!("the schema of {type_name} has no property `{path}`"),
                 hint: match meant {
                     Some(name) => format!("did you mean `{name}`?"),
-                    None => "AWS may have added it since".to_owned(),
+                    None => {
+                        "check the spelling; if AWS has added the property recently, ignore this".to_owned()
+                    }
                 },
                 is_certain: is_typo,
             },
@@ -169,8 +171,8 @@ impl FixedName<'_> {
         let Step { type_name, address: logical_id, .. } = self.step;
         let by_name = if self.is_importable() { "`--import-existing-resources` or " } else { "" };
         let hint = format!(
-            "choose another name; if you only renamed the resource in the app, keep it with `--moves auto`; if no \
-             stack manages it, take it over with {by_name}`--adopt {}:{logical_id}=ID`",
+            "choose another name. If you only renamed the construct, deploy with `--moves auto`; to \
+             import the existing resource, deploy with {by_name}`--adopt {}:{logical_id}=ID`",
             key.stack
         );
         let message = format!("the name `{}` is taken by an existing {type_name}", self.name);

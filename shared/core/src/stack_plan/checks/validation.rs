@@ -87,7 +87,8 @@ pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<(
     }
     let lists: Vec<String> = expansion.targets.iter().map(|(list, _, _)| format!("`{list}`")).collect();
     let message = format!("this {type_name} applies to nothing: it needs an item in {}", lists.join(" or "));
-    Err(Error::new(Code::InvalidTemplate, message).hint("name its targets, or remove it"))
+    Err(Error::new(Code::InvalidTemplate, message)
+        .hint("attach the policy to something, or remove it from the app"))
 }
 
 /// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
@@ -104,8 +105,10 @@ pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
             Code::SecretInIdentifier,
             format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
         )
-        .hint("give the resource a name without a secret; if the name is a hidden attribute of a custom resource, \
-            change that custom resource in the same deploy")
+        .hint(
+            "give the resource a name without a secret; if the name comes from a custom resource and is \
+             no secret, change a property of that custom resource in the same deploy",
+        )
         .detail("type", &schema.type_name)
         .detail("property", property)
     });
@@ -137,12 +140,12 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, remai
 
     if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
         let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
-        return Err(cannot_set(type_name, &property, "it does not know this property").hint(hint));
+        return Err(cannot_set(type_name, &property, "cdkd does not know this property").hint(hint));
     }
     if let Some((property, _)) = properties.iter().find(|(_, value)| !value.secrets().is_empty()) {
         let why = "it contains a secret, which the service would show to everybody who may read the resource";
-        let hint =
-            "name the secret instead of its value, as environment variables of the type `SECRETS_MANAGER` do";
+        let hint = "pass the secret's name or ARN instead of its value, as environment variables of the \
+         type `SECRETS_MANAGER` do";
         return Err(cannot_set(type_name, property, why).hint(hint));
     }
     Ok(())
@@ -160,8 +163,13 @@ fn check_for_cloudformation(
 
     for secret in value.secrets() {
         if is_never_resolved || *secret != Secret::own(&secret.token) {
-            let why = "CloudFormation would store the secret in it";
-            let hint = "keep the secret in Secrets Manager in this account and region, and use a dynamic reference to it";
+            let why = "this resource is deployed through CloudFormation, which would store the \
+             property's secret in plain text";
+            let hint = if is_never_resolved {
+                "let the instance read the secret from Secrets Manager when it starts"
+            } else {
+                "keep the secret in Secrets Manager in this account and region, and use a dynamic reference to it"
+            };
             return Err(cannot_set(type_name, property, why).hint(hint));
         }
     }
@@ -205,17 +213,20 @@ pub(crate) fn check_missing_stack(
             return Ok(());
         }
         let message = format!(
-            "cdkd cannot add signals or configuration for `cfn-init` to a resource of the type {type_name} that already has a single-resource stack of another name"
+            "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}, because \
+             it is in a CloudFormation stack of another name than they need"
         );
-        let hint = "give the resource another logical id, and another name if it has one";
+        let hint = "replace the resource: give it another logical id, and another name if it has one";
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
     }
 
     let (verb, hint) = match operation {
-        Operation::Update => ("change", "change it with the tool that created it".to_owned()),
+        Operation::Update => {
+            ("change", "undo the change in the app, and change it with the tool that created it".to_owned())
+        }
         Operation::Delete if deletes::identifiers(type_name, state.id(), state.properties()).is_none() => {
             let release = NextCommand::release_resource(key, &address.logical_id());
-            ("delete", format!("let cdkd forget it with {release}, and delete it yourself"))
+            ("delete", format!("remove it from the stack with {release}, and then delete it in AWS yourself"))
         }
         _ => return Ok(()),
     };

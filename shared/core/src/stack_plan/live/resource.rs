@@ -79,7 +79,7 @@ pub fn of_state(address: &ResourceAddress, state: &ResourceState) -> Result<Vec<
         return Err("");
     }
     if schema::is_custom(type_name) {
-        return Err("it is a custom resource, which only its handler knows");
+        return Err("it is a custom resource, which cannot be checked for drift");
     }
     if state.is_unfinished() {
         return Err("its creation has not finished");
@@ -115,7 +115,7 @@ pub fn of_state(address: &ResourceAddress, state: &ResourceState) -> Result<Vec<
             .map(String::from),
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
-    let identifier = identifier.ok_or("its identifier is not known")?;
+    let identifier = identifier.ok_or("cdkd does not know the identifier with which to read it")?;
     // CDK gives most permissions and traffic rules through other resources, so the lists of an identity or a
     // group are often not set.
     if let Some(properties) = properties.as_object_mut() {
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(*queue.expected(Some(&earlier)), json!({"DelaySeconds": 1, "VisibilityTimeout": 60}));
         assert_eq!(*queue.expected(None), json!({"DelaySeconds": 1}));
         assert_eq!(read(NESTED, json!({})), Err(""));
-        assert!(read("Custom::Thing", json!({})).unwrap_err().contains("handler"));
+        assert!(read("Custom::Thing", json!({})).unwrap_err().contains("custom resource"));
         assert!(read("AWS::IAM::AccessKey", json!({})).unwrap_err().contains("does not support"));
     }
 }

@@ -247,8 +247,9 @@ impl Plan {
 
             if !spared.postponed.contains(&key_of(step)) {
                 warnings.push(format!(
-                    "{left} could not be deleted earlier, and the stack no longer has its handler; cdkd stops \
-                     tracking it, and anything that it created stays in AWS"
+                    "{left} could not be deleted earlier, and the stack no longer has its handler (the \
+                     custom resource's provider). cdkd stops tracking it; delete anything that it \
+                     created yourself"
                 ));
             } else if needs_consent(state) {
                 let ways = ways_on(&self.key, &step.address, state);
@@ -256,13 +257,17 @@ impl Plan {
                     "{left} could not be deleted earlier, and its delete stays pending: {ways}"
                 ));
             } else {
-                warnings.push(format!("{left} may be in use by a resource that could not be deleted, so its delete stays pending too"));
+                warnings.push(format!(
+                    "{left} may be in use by a resource that could not be deleted, so its delete stays \
+                     pending too; a later deploy deletes it once that resource is gone"
+                ));
             }
         }
 
         for step in self.applies.iter().filter(|step| spared.is_held(step)) {
             warnings.push(format!(
-                "a resource of another stack that could not be deleted may use `{}`, so the old resource is kept if it is replaced",
+                "if `{}` is replaced, the old resource is kept for now: another stack failed to delete a \
+                 resource that may still use it",
                 step.address
             ));
         }

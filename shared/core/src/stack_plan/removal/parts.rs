@@ -40,9 +40,9 @@ pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> 
 
 pub(crate) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
     let warning = |(part, whole): (&Step, &Step)| {
-        let condition = if whole.may_replace { ", if that is replaced" } else { "" };
+        let condition = if whole.may_replace { ", if the latter is replaced" } else { "" };
         format!(
-            "`{}` is retained, but AWS deletes it together with `{}`{condition}",
+            "`{}` is retained, but AWS deletes it together with `{}`{condition}; to keep it, retain both",
             part.address, whole.address
         )
     };
@@ -72,7 +72,8 @@ mod tests {
         function.may_replace = true;
         assert_eq!(
             super::warnings(steps.iter()),
-            ["`Version` is retained, but AWS deletes it together with `It`, if that is replaced"]
+            ["`Version` is retained, but AWS deletes it together with `It`, if the latter is replaced; \
+             to keep it, retain both"]
         );
     }
 
@@ -93,7 +94,7 @@ mod tests {
         for function in ["it", "arn:aws:lambda:us-east-1:123456789012:function:it"] {
             assert_eq!(
                 warnings("Delete", function),
-                ["`Version` is retained, but AWS deletes it together with `It`"]
+                ["`Version` is retained, but AWS deletes it together with `It`; to keep it, retain both"]
             );
         }
         assert_eq!([warnings("Retain", "it"), warnings("Delete", "audit")].concat(), [""; 0]);

@@ -217,7 +217,8 @@ impl Restoration {
                 .as_ref()
                 .filter(|before| holds_data(before.type_name()) && !self.has_anywhere(before))?;
             Some(format!(
-                "the {} `{}` of `{}` is removed from the stack, and stays in AWS with its data",
+                "the {} `{}` of `{}` is removed from the stack, and stays in AWS with its data; delete \
+                 it yourself if you do not need it",
                 state.type_name(),
                 state.id(),
                 step.address
@@ -228,13 +229,18 @@ impl Restoration {
 
     fn why_it_stays(&self, address: &ResourceAddress, state: &ResourceState) -> String {
         let why = if self.has_anywhere(state) {
-            "the earlier deploy had it"
+            "the earlier deploy that you roll back to had it"
         } else if state.is_imported() {
             "it was imported"
         } else {
-            "the history does not show that a rolled-back run created it"
+            "cdkd cannot confirm that a deploy which is being rolled back created it"
         };
-        format!("the {} `{}` of `{address}` stays in AWS, because {why}", state.type_name(), state.id())
+        format!(
+            "the {} `{}` of `{address}` stays in AWS, because {why}; delete it yourself if you do not \
+             need it",
+            state.type_name(),
+            state.id()
+        )
     }
 
     /// Returns a warning for each resource with data that stays, because the one that the earlier deploy had
@@ -252,7 +258,8 @@ impl Restoration {
             record.resource_states().filter(is_successor).filter(|(address, _)| !is_replaced(address));
         let warning = |(address, state): (&ResourceAddress, &ResourceState)| {
             format!(
-                "`{address}` keeps `{}`, because the resource that it had in the earlier deploy is gone",
+                "the rollback leaves `{address}` with its current resource `{}` and data, because the \
+                 resource that it had in the earlier deploy is gone",
                 state.id()
             )
         };
@@ -273,27 +280,28 @@ pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
 /// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
 pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
-        "the earlier deploy had `{}`, but the current value of {} needs a new {}",
+        "the rollback cannot bring back `{}`, which the earlier deploy had: the current value of {} \
+         needs a new {}",
         state.id(),
         because.join(", "),
         state.type_name()
     );
     Error::new(Code::CannotRollBack, message).hint(
-        "if the value comes from an import, an output or an SSM parameter, restore that first; if it comes from \
-         `AWS::StackId`, which changes when a stack is recreated, write the old value into the app, and deploy it \
-         with `--adopt`",
+        "restore the import, output or SSM parameter that the value comes from, and roll back again. If \
+         it comes from `AWS::StackId`, write the old value into the app, and deploy it with `--adopt`",
     )
 }
 
 /// Returns the error for a resource with data that still exists, and that cdkd cannot take into use again.
 pub(crate) fn cannot_return(state: &ResourceState) -> Error {
     let message = format!(
-        "the earlier deploy had `{}`, which still exists, but cdkd cannot import a {}",
+        "the rollback cannot bring back `{}`, which the earlier deploy had: it still exists, but cdkd \
+         cannot import a {}",
         state.id(),
         state.type_name()
     );
     Error::new(Code::CannotRollBack, message)
-        .hint("deploy the earlier app instead, which creates an empty one")
+        .hint("deploy the earlier version of the app instead, which creates a new, empty resource")
 }
 
 #[cfg(test)]

@@ -181,7 +181,8 @@ impl Plan {
         if is_uncertain {
             let physical_id = state.id();
             self.warnings.push(format!(
-                "`{address}` gets the retained resource `{physical_id}` back if it is given that name again"
+                "`{address}` gets the retained resource `{physical_id}` back if its name, which is known \
+                 only during the deploy, is the same as before"
             ));
         } else {
             step.restores = Some(state.id().to_owned());

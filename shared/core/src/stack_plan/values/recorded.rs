@@ -156,11 +156,15 @@ fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &st
     };
 
     if state.is_imported() && state.changed_by_hand().next().is_some() {
-        error = error.hint(format!("an import does not change `{address}`; import it first, and use the attribute from the next deploy on"));
+        error = error.hint(format!(
+            "`{address}` differs from the template until the first deploy after its import; import it \
+             first, and use the attribute from the next deploy on"
+        ));
     } else if has_only_used_attributes {
         error = error.hint(format!(
-            "the adoption stored only the attributes that were in use; change a property of `{address}` in the same \
-             deploy, so that it returns this attribute too"
+            "when the stack was adopted from CloudFormation, cdkd stored only the attributes that were \
+             in use; change a property of `{address}` in the same deploy, so that it returns this \
+             attribute too"
         ));
     }
     error

@@ -56,11 +56,12 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
         return Ok(());
     };
     let message = format!(
-        "{} cannot delete the current `{}`, because a stack in another region imports it as `{}`, which CDK never updates",
+        "{} cannot delete the current `{}`: a stack in another region imports it as `{}`, and CDK never \
+         updates a cross-region export",
         plan.key, step.address, export.name
     );
     Err(Error::new(Code::StackHasActiveImportsError, message)
-        .hint("give the construct another id with this change, so that the export gets another name")
+        .hint("also give the construct another id, so that CDK creates a new export for the new resource")
         .detail("logicalId", step.address.as_str()))
 }
 
@@ -77,7 +78,8 @@ pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
 pub fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     kept_exports(plan).into_iter().filter(|export| export.wanted != export.value).map(|export| {
         format!(
-            "a new value of `{}` does not reach the other region, because CDK never updates such an export",
+            "a new value of `{}` does not reach the other region, because CDK never updates a \
+             cross-region export; give the exported construct another id to get a new export",
             export.name
         )
     })

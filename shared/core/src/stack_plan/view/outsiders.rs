@@ -21,8 +21,12 @@ pub(crate) fn readers_in_words(plan: &StackView) -> Vec<String> {
 
 /// Returns a sentence for each stack that depends on a leaving one.
 pub(crate) fn dependents_in_words(plan: &StackView) -> Vec<String> {
-    let sentence =
-        |dependent| format!("{dependent} depends on {}, and stays deployed without it", plan.stack);
+    let sentence = |dependent| {
+        format!(
+            "{dependent} depends on {}, and stays deployed without it; check that it still works alone",
+            plan.stack
+        )
+    };
     plan.dependents.iter().map(sentence).collect()
 }
 
@@ -39,24 +43,29 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
     let values = listed(&Vec::from_iter(values));
     // A reader can follow only if there still is a value to read.
     let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
+    let is_removed = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_none());
+    let loss =
+        if reads.iter().all(is_removed) { "which is removed" } else { "whose resource may be deleted" };
+
     match effect {
         _ if reads.iter().all(|read| read.is_in_cloudformation) => {
-            format!("{stack} may read {values}, and loses the value or the resource that it refers to")
+            format!("{stack} may read {values}, {loss}: check that none does")
         }
         ReaderEffect::Outdated => {
             format!("{stack} keeps the old value of {values}: `--update-consumers` gives it the new one")
         }
         ReaderEffect::Loses if reads.iter().all(has_new_value) => format!(
-            "{stack} reads {values}, and may lose the resource that the old value refers to: `--update-consumers` \
-             gives it the new value first"
+            "{stack} reads {values}, whose old resource may be deleted: add `--update-consumers` to give \
+             it the new value first"
         ),
         ReaderEffect::Loses if reads.iter().all(|read| relay_of(read).is_some()) => {
             format!(
-                "{stack} has read {values}, and may lose the resource that the value refers to: deploy it in the same run"
+                "{stack} has read {values}, whose resource may be deleted: deploy both stacks in one \
+                 command"
             )
         }
         ReaderEffect::Loses => {
-            format!("{stack} reads {values}, and loses the value or the resource that it refers to")
+            format!("{stack} reads {values}, {loss}: remove that reference first")
         }
     }
 }
@@ -107,8 +116,10 @@ mod tests {
         assert_eq!(
             readers_in_words(&plan()),
             [
-                "Api (us-east-1) reads the name of Data/Orders, and may lose the resource that the old value refers to: `--update-consumers` gives it the new value first",
-                "Jobs (us-east-1) reads the output Gone of Data, and loses the value or the resource that it refers to",
+                "Api (us-east-1) reads the name of Data/Orders, whose old resource may be deleted: add \
+                 `--update-consumers` to give it the new value first",
+                "Jobs (us-east-1) reads the output Gone of Data, which is removed: remove that reference \
+                 first",
                 "Web (us-east-1) keeps the old value of the output Size of Data: `--update-consumers` gives it the new one",
             ]
         );

@@ -155,7 +155,7 @@ impl<'t> Analyzer<'t> {
                 let message = format!("a literal value is required here, not parameter `{name}`");
                 self.errors.push(
                     Error::new(Code::InvalidIntrinsic, message)
-                        .hint("write the value itself, in which you can use pseudo parameters")
+                        .hint("write the value itself; pseudo parameters such as `AWS::Region` are allowed")
                         .detail("fragment", fragment)
                         .place(&at.place()),
                 );
@@ -198,17 +198,24 @@ impl<'t> Analyzer<'t> {
                 Code::InvalidTemplate,
                 format!("the name of an export cannot depend on a resource: `{logical_id}`"),
             )
-            .hint("export names must be known before anything is deployed"),
+            .hint(
+                "export names must be known before the deploy; build the name from literals, parameters \
+                 or the stack name",
+            ),
             Some(_) if self.context == Context::Condition => Error::new(
                 Code::InvalidIntrinsic,
                 format!("a condition cannot depend on a resource: `{logical_id}`"),
-            ),
+            )
+            .hint("use only parameters, mappings and other conditions in it"),
             Some(_) if matches!(self.context, Context::ReadArgument | Context::LiteralReadArgument) => {
                 Error::new(
                     Code::InvalidIntrinsic,
-                    format!("a read from another stack cannot depend on a resource: `{logical_id}`"),
+                    format!(
+                        "an argument of `Fn::ImportValue` or `Fn::GetStackOutput` cannot depend on a \
+                         resource: `{logical_id}`"
+                    ),
                 )
-                .hint("values of other stacks are read before anything is deployed")
+                .hint("values of other stacks are read before the deploy; use a literal instead")
             }
             Some((logical_id, resource)) => {
                 if !self.taken {
@@ -257,9 +264,12 @@ pub(crate) fn unknown_condition(template: &Template, name: &str, at: &Path<'_>) 
 pub(crate) fn does_not_exist(logical_id: &str, condition: Option<&str>, at: &Path<'_>) -> Error {
     let message = match condition {
         Some(condition) => {
-            format!("`{logical_id}` does not exist in this deploy: its condition `{condition}` is false")
+            format!(
+                "the template refers to `{logical_id}`, which does not exist in this deploy: its \
+                 condition `{condition}` is false"
+            )
         }
-        None => format!("`{logical_id}` does not exist in this deploy"),
+        None => format!("the template refers to `{logical_id}`, which does not exist in this deploy"),
     };
     Error::new(Code::UnresolvedReference, message)
         .hint("put the reference into an `Fn::If` on the same condition")

@@ -72,7 +72,7 @@ fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
         // cdkd evaluates the functions of this transform like all others.
         .filter(|name| *name != "AWS::LanguageExtensions" && !is_supported_macro(name))
         .map(|name| {
-            let message = format!("the macro `{name}` is not supported by this version");
+            let message = format!("the macro `{name}` is not supported by this version of cdkd");
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", name.as_str())
@@ -148,9 +148,9 @@ fn check_resource<'t>(
         analyzer.errors.extend(unsupported_policies(resource, &here));
         analyzer.errors.extend(missing_macro(resource).map(|(property, name)| {
             let message =
-                format!("`{property}` needs the transform `{name}…`, which the template does not declare");
+                format!("`{property}` needs the transform `{name}`, which the template does not declare");
             Error::new(Code::InvalidTemplate, message)
-                .hint("declare it with `Stack.of(this).addTransform(…)`, in its newest version")
+                .hint(format!("add it to the stack with `Stack.of(this).addTransform('{name}')`"))
                 .place(&here.key("Properties").key(property).place())
         }));
     }
@@ -186,8 +186,9 @@ fn unsupported_policies<'r>(
     policies.into_iter().flat_map(move |(attribute, policy)| {
         let parts = policy.as_object().into_iter().flat_map(|parts| parts.keys());
         parts.filter(move |part| !is_supported(resource, attribute, part)).map(move |part| {
-            let message =
-                format!("`{part}` in the `{attribute}` of a resource is not supported by this version");
+            let message = format!(
+                "`{part}` in the `{attribute}` of a resource is not supported by this version of cdkd"
+            );
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", part.as_str())

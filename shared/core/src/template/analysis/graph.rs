@@ -87,7 +87,12 @@ impl<'t> Graph<'t> {
         let place = TemplateLocation::stack(template.stack.as_str());
         let place = circle.first().map_or(place.clone(), |first| place.at(*first));
         let message = format!("resources depend on each other in a cycle: {}", circle.join(" → "));
-        Some(Error::new(Code::CircularDependency, message).detail("circle", circle).place(&place))
+        Some(
+            Error::new(Code::CircularDependency, message)
+                .hint("remove one of the references to break the cycle")
+                .detail("circle", circle)
+                .place(&place),
+        )
     }
 }
 

@@ -39,9 +39,9 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         // to be encoded and stored.
         None => Err(Error::new(
             Code::UnsupportedIntrinsic,
-            "`Fn::Base64` of a string that contains a secret is not supported by this version",
+            "`Fn::Base64` of a string that contains a secret is not supported by this version of cdkd",
         )
-        .hint("let the program that uses the value read the secret itself")
+        .hint("pass the secret's ARN instead, and let the script or program read the secret when it runs")
         .detail("fragment", FUNCTION.name)
         .place(&at.place())),
     }

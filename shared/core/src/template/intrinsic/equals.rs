@@ -31,7 +31,9 @@ fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<
             None | Some(Reason::Unwritten { .. }) => Ok(text.stored()),
             Some(reason) => {
                 let message = format!("a condition must be known before the deploy; this value is {reason}");
-                Err(Error::new(Code::UnresolvedReference, message).place(&at.place()))
+                Err(Error::new(Code::UnresolvedReference, message)
+                    .hint("compare a literal or a parameter instead")
+                    .place(&at.place()))
             }
         }
     };

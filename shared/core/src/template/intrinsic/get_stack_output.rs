@@ -67,8 +67,8 @@ pub(in crate::template) fn output(
         && read.source.region.as_str().eq_ignore_ascii_case(&scope.pseudo.region)
         && read.other_account(&scope.pseudo.account).is_none()
     {
-        let problem = format!("reads the {read}, which is the stack itself");
-        errors.push(FUNCTION.error(&problem, at).hint("use the value of that output in its place"));
+        let problem = format!("reads the {read}, but a stack cannot read its own output");
+        errors.push(FUNCTION.error(&problem, at).hint("use the output's value directly"));
     }
     (errors.len() == before).then_some(read)
 }
@@ -130,7 +130,13 @@ fn evaluate_region(
 }
 
 fn other_partition(theirs: &str, ours: &str, at: &Path<'_>) -> Error {
-    FUNCTION.error(&format!("cannot read from partition `{theirs}` in partition `{ours}`"), at)
+    FUNCTION.error(
+        &format!(
+            "cannot read from partition `{theirs}` in partition `{ours}`; pass the value as a parameter \
+             instead"
+        ),
+        at,
+    )
 }
 
 fn missing_argument(name: &str, at: &Path<'_>) -> Error {
@@ -244,8 +250,8 @@ mod tests {
         ] {
             let error = sample().evaluate(&read(&more)).unwrap_err();
             assert_eq!(error.code(), Code::InvalidIntrinsic);
-            let message =
-                "`Fn::GetStackOutput` reads the output `Vpc` of Web (eu-west-1), which is the stack itself";
+            let message = "`Fn::GetStackOutput` reads the output `Vpc` of Web (eu-west-1), but a stack \
+             cannot read its own output";
             assert_eq!(error.message(), message);
         }
     }

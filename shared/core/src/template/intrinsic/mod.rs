@@ -193,7 +193,7 @@ pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
             .place(&at.place());
     }
     let error = if UNSUPPORTED.contains(&name) {
-        Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this version"))
+        Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this version of cdkd"))
             .hint(DEPLOY_WITH_CLOUDFORMATION)
     } else {
         Error::new(Code::UnsupportedIntrinsic, format!("CloudFormation has no function `{name}`"))

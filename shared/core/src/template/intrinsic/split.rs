@@ -39,9 +39,11 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         return Err(FUNCTION.error(&format!("splits a string, not {}", kind(&node)), at));
     };
     if text.secrets().any(|secret| may_have_delimiter(secret, delimiter)) {
-        let error = FUNCTION.error("cannot split an attribute that is kept in Secrets Manager", at);
+        let error =
+            FUNCTION.error("cannot split an attribute of a custom resource that cdkd treats as a secret", at);
         return Err(error.detail("delimiter", delimiter).hint(
-            "change a property of the custom resource in the same deploy, so that its handler runs; if it repeats a secret, let the handler return the parts",
+            "if the attribute is no secret, change a property of the custom resource in the same deploy, \
+             so that its handler returns it again; otherwise let the handler return the parts",
         ));
     }
     Ok(Node::List(text.split(delimiter).into_iter().map(Node::Text).collect()))

@@ -27,15 +27,16 @@ impl Expansion {
         let Some(path) = dependent_place(&result, &repeated, &of_counterpart) else { return Ok(()) };
         let mut hidden: Vec<String> =
             self.unknown_parameters.iter().map(|name| format!("`{name}`")).collect();
-        hidden.push("a dynamic reference or a letter outside ASCII".to_owned());
+        hidden.push("a dynamic reference or a non-ASCII character".to_owned());
         let message = format!(
-            "a macro computes `{}` from a value that it cannot be given: {}",
+            "a macro computes `{}` from a value that cdkd cannot pass to macros, which is one of these: \
+             {}",
             path.trim_start_matches('.'),
             hidden.join(", ")
         );
         Err(Error::new(Code::UnsupportedIntrinsic, message)
             .place(&TemplateLocation::stack(self.stack.as_str()))
-            .hint("give the macro a value that is known at synthesis"))
+            .hint("give the macro a literal ASCII value, or deploy this stack with CloudFormation"))
     }
 
     /// Parses a template without the hashes of SAM, which change with the value of any parameter.

@@ -146,12 +146,16 @@ impl Confirmation<'_> {
             .collect();
         let cause = if names.is_empty() { "an expression".to_owned() } else { names.join(" or ") };
         let message = format!(
-            "a macro decides `{}` by the value of {cause}, which it did not get when the template was expanded",
+            "a macro decides `{}` by the value of {cause}, which was not known yet when cdkd ran the \
+             macro",
             place.trim_start_matches('.')
         );
         Err(Error::new(Code::UnsupportedIntrinsic, message)
             .place(&TemplateLocation::stack(self.with_stand_ins.stack.as_str()))
-            .hint("if this run has written the value to Parameter Store, deploy again; if it comes from a resource or an import, pass it as a literal"))
+            .hint(
+                "if this deploy has just written the value to Parameter Store, deploy again; otherwise \
+                 pass the value as a literal",
+            ))
     }
 
     fn filled_in(&self, processed: &[u8]) -> Value {

@@ -281,8 +281,12 @@ impl Expansion {
     pub fn finish(&self, processed: &str, name: &str, id: &str) -> Result<Vec<u8>> {
         let place = TemplateLocation::stack(self.stack.as_str());
         let unusable = |error: Error| {
-            Error::new(error.code(), format!("the macros have returned no template: {}", error.message()))
-                .place(&place)
+            Error::new(
+                error.code(),
+                format!("the template's macros returned no valid template: {}", error.message()),
+            )
+            .hint("correct the macro's Lambda function")
+            .place(&place)
         };
         let mut template = Value::Object(parse_document(processed.as_bytes()).map_err(unusable)?);
         reveal_texts(&mut template).map_err(|error| error.place(&place))?;
@@ -324,7 +328,12 @@ impl Expansion {
             None => Ok(template),
             Some(name) => {
                 let message = format!("a macro has produced a template that needs the macro `{name}`");
-                Err(Error::new(Code::InvalidTemplate, message).place(&place))
+                Err(Error::new(Code::InvalidTemplate, message)
+                    .hint(
+                        "the output of a macro cannot use macros; declare that macro in the template's \
+                         own `Transform`",
+                    )
+                    .place(&place))
             }
         }
     }

@@ -57,9 +57,9 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
     if value.to_string().to_lowercase().contains(&REFERENCE.1.to_lowercase()) {
         return Err(Error::new(
             Code::UnsupportedIntrinsic,
-            "a macro has changed the text of a dynamic reference",
+            "a macro has changed the text of a dynamic reference, so cdkd cannot resolve it",
         )
-        .hint("give the macro a value that is known at synthesis"));
+        .hint("let the macro pass `{{resolve:…}}` through unchanged, or give it a literal value"));
     }
     Ok(())
 }
@@ -200,7 +200,9 @@ impl StandIns {
 }
 
 pub(super) fn needed_by_macro(parameter: &str) -> Error {
-    let message =
-        format!("a macro needs the value of `{parameter}`, which is secret or not known before the deploy");
-    Error::new(Code::UnsupportedIntrinsic, message).hint("give the macro a value that is known at synthesis")
+    let message = format!(
+        "a macro needs the value of `{parameter}`, but cdkd passes macros no secrets and no values that \
+         are unknown before the deploy"
+    );
+    Error::new(Code::UnsupportedIntrinsic, message).hint("give the macro a literal value that is no secret")
 }

@@ -82,13 +82,16 @@ impl BoundParameters {
                     Node::Unknown(Reason::Unwritten { name: name.clone() })
                 }
                 None => {
-                    Node::Unknown(Reason::Other(format!("known after the parameter `{name}` of SSM is read")))
+                    Node::Unknown(Reason::Other(format!("known after the SSM parameter `{name}` is read")))
                 }
                 Some(LookupResult::Secret) => {
                     errors.push(
                         Error::new(
                             Code::InvalidParameter,
-                            format!("parameter `{parameter}` names `{name}`, which is a `SecureString`"),
+                            format!(
+                                "parameter `{parameter}` names the SSM parameter `{name}`, which is a \
+                                 `SecureString`; template parameters cannot read that type"
+                            ),
                         )
                         .hint(
                             "use the dynamic reference `{{resolve:ssm-secure:…}}` where the value is needed",
@@ -177,7 +180,9 @@ fn undeclared_parameters(
         .filter(|name| !template.parameters.contains_key(*name))
         .map(|name| {
             let message = format!("the template declares no parameter `{name}`");
-            let hint = format!("if only another stack declares it, name that stack: `Stack:{name}=…`");
+            let hint = format!(
+                "remove the value; if it is meant for another stack, name that stack: `Stack:{name}=…`"
+            );
             let error = Error::new(Code::UnknownParameter, message).place(root).hint(hint);
             error.suggest(name, template.parameters.keys().map(String::as_str))
         })
@@ -210,7 +215,10 @@ pub(crate) fn choose_value(
         .or_else(|| Some((ParameterOrigin::Default, default.as_ref()?)))
         .ok_or_else(|| {
             Error::new(Code::MissingParameter, format!("parameter `{name}` has no value and no default"))
-                .hint(format!("give it a value with `--parameters STACK:{name}=VALUE`, or under `parameters` in the input"))
+                .hint(format!(
+                    "give it a value with `--parameters STACK:{name}=VALUE`, or under `parameters` in \
+                     the input of the execution"
+                ))
         })?;
     let node = parse_value(name, parameter, written)?;
     refuse_plaintext(name, parameter, &node, true, "value")?;

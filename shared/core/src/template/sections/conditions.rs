@@ -83,6 +83,7 @@ impl<'a> ConditionEvaluator<'a> {
             let circle: Vec<&str> = self.waiting.iter().skip(start).copied().chain([name.as_str()]).collect();
             let message = format!("conditions depend on each other in a cycle: {}", circle.join(" → "));
             return Err(Error::new(Code::CircularDependency, message)
+                .hint("remove one of the references to break the cycle")
                 .detail("circle", circle)
                 .place(&at.place()));
         }

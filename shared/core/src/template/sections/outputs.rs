@@ -83,7 +83,10 @@ pub(crate) fn evaluate_output(
     let export_name = match &output.export_name {
         None => None,
         Some(_) if value == Text::default() => {
-            return Err(refuse(format!("output `{name}` is empty, and an empty value may not be exported")));
+            return Err(refuse(format!(
+                "output `{name}` is empty, and an empty value may not be exported; give it a value, or \
+                 remove its export"
+            )));
         }
         Some(expression) => {
             let text = evaluate_export_name(name, expression, scope, place)?;
@@ -237,7 +240,11 @@ mod tests {
     fn e31_an_empty_value_may_not_be_exported() {
         let error = evaluated(&json!({"Value": {"Ref": "Empty"}, "Export": {"Name": "X"}})).unwrap_err();
         assert_eq!(error.code(), Code::InvalidTemplate);
-        assert_eq!(error.message(), "output `O` is empty, and an empty value may not be exported");
+        assert_eq!(
+            error.message(),
+            "output `O` is empty, and an empty value may not be exported; give it a value, or remove its \
+             export"
+        );
         assert!(evaluated(&json!({"Value": 0, "Export": {"Name": "X"}})).is_ok());
         assert!(
             evaluated(&json!({"Value": {"Ref": "NewQueue"}, "Export": {"Name": "X"}})).is_ok(),

@@ -138,11 +138,14 @@ impl RuleChecker<'_> {
         } else {
             format!("give {} another value", names.join(" or "))
         };
-        Error::new(Code::RuleViolation, format!("the parameters break rule `{name}`{description}"))
-            .hint(hint)
-            .detail("rule", name)
-            .detail("parameters", self.parameters.iter().cloned().collect::<Vec<_>>())
-            .place(&at.place())
+        Error::new(
+            Code::RuleViolation,
+            format!("the parameter values break the template's rule `{name}`{description}"),
+        )
+        .hint(hint)
+        .detail("rule", name)
+        .detail("parameters", self.parameters.iter().cloned().collect::<Vec<_>>())
+        .place(&at.place())
     }
 
     fn add_error(&mut self, code: Code, message: String, at: &Path<'_>) {
@@ -628,9 +631,9 @@ mod tests {
         assert_eq!(
             found,
             [
-                "RuleViolation: the parameters break rule `One`: only prod",
-                "RuleViolation: the parameters break rule `One`",
-                "RuleViolation: the parameters break rule `Two`: only prod",
+                "RuleViolation: the parameter values break the template's rule `One`: only prod",
+                "RuleViolation: the parameter values break the template's rule `One`",
+                "RuleViolation: the parameter values break the template's rule `Two`: only prod",
                 "InvalidTemplate: `Assertion` is not a key of a rule",
                 "InvalidTemplate: an assertion of rule `Wrong` must be an object, not a number",
                 "InvalidTemplate: rule `Text` must be an object, not a string",

@@ -162,7 +162,7 @@ impl Reader {
     }
 
     pub fn add_unsupported(&mut self, feature: &str, at: &TemplateLocation) {
-        let message = format!("{feature} is not supported by this version");
+        let message = format!("{feature} is not supported by this version of cdkd");
         self.errors
             .push(Error::new(Code::UnsupportedIntrinsic, message).hint(DEPLOY_WITH_CLOUDFORMATION).place(at));
     }

@@ -16,8 +16,13 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
     if template.trim_ascii_start().first().is_none_or(|first| b"{[".contains(first)) {
         return Ok(without_trailing_commas(template));
     }
-    let text = String::from_utf8(template)
-        .map_err(|_| Error::new(Code::InvalidTemplate, "the template is neither in UTF-8 nor in UTF-16"))?;
+    let text = String::from_utf8(template).map_err(|_| {
+        Error::new(
+            Code::InvalidTemplate,
+            "the template is neither in UTF-8 nor in UTF-16; save it as \
+         UTF-8",
+        )
+    })?;
     let mut open: Vec<Collection> = Vec::new();
     for event in Parser::new_from_str(&text) {
         let (event, span) = event.map_err(|error| refused("a syntax error", error.marker().line()))?;

@@ -90,7 +90,9 @@ impl StackTree<'_> {
             let message = format!("the value of output `{output}` of {} depends on itself", stack.key);
             let place =
                 TemplateLocation::stack(stack.key.stack.as_str()).down("Outputs").down(output.as_str());
-            return Err(Error::new(Code::CircularDependency, message).place(&place));
+            return Err(Error::new(Code::CircularDependency, message)
+                .hint("remove one of the `Fn::ImportValue` calls through which it reads its own export")
+                .place(&place));
         }
         self.depth.set(self.depth.get() + 1);
         let value = self.output(path, output, &found.value, known);

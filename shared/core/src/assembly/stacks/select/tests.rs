@@ -233,7 +233,11 @@ fn of_several_exporters_only_the_one_in_the_same_stage_is_included() {
     let several = ["C imports:p", "P exports:p", "Q exports:p"];
     let selection = open(&linked_app(&several), request(&["C"])).unwrap();
     assert_eq!(levels(&selection), "C");
-    assert_eq!(selection.notices, ["`C` imports `p`, which `P` and `Q` export; none of them is included"]);
+    assert_eq!(
+        selection.notices,
+        ["`C` imports `p`, which `P` and `Q` export; none of them is included, so name the right one too \
+         if it is not deployed yet"]
+    );
     assert_eq!(ordered(&several, request(&["C", "Q"])), "Q|C<Q");
 }
 
