@@ -59,8 +59,9 @@ fn with_unreadable_lines(error: Error) -> Error {
     if sentences.is_empty() || !error.is(Code::NoCredentials) {
         return error;
     }
-    Error::new(&error.code, format!("{}; {}", error.message, sentences.join("; ")))
-        .hint("correct that file, or set the region and the credentials in the environment")
+    Error::new(&error.code, format!("{}; {}", error.message, sentences.join("; "))).hint(
+        "correct that line of the file, or set the region and the credentials with environment variables",
+    )
 }
 
 pub fn warn_of_profiles(config: &Config, terminal: &Terminal) {
@@ -87,8 +88,7 @@ fn of_profile(error: Error, name: &str) -> Error {
         return error;
     }
     Error::new(&error.code, format!("the profile `{name}` cannot be used: {}", error.message)).hint(
-        "the profile is set by `--profile`, `CDK_PROFILE`, `cdk.json` or `~/.cdk.json`. Give it credentials and a \
-         region, or sign in with `aws login` or `aws sso login`; `--profile ''` uses the credentials from the \
-         environment instead",
+        "sign in with `aws login` or `aws sso login`, and make sure that the profile has a region. It is selected by \
+         `--profile`, `CDK_PROFILE`, `cdk.json` or `~/.cdk.json`; `--profile ''` uses the credentials from the environment instead",
     )
 }

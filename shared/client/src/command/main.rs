@@ -66,7 +66,7 @@ enum Command {
     PublishAssets(deploy::request::StackSelection),
     /// Imports existing resources into a stack
     Import(migrate::import::Import),
-    /// Takes over stacks from CloudFormation or the cdkd command line tool, without changing their resources
+    /// Moves stacks to cdkd from CloudFormation or the separate npm tool `cdkd`, without changing their resources
     Adopt(migrate::adopt::Adopt),
     /// Returns stacks to CloudFormation, or stops managing resources
     Release(migrate::release::Release),
@@ -84,9 +84,9 @@ enum Command {
     Graph(inspect::stacks::Graph),
     /// Lists recent deploys, destroys and other runs, and who started them
     Runs(inspect::runs::Runs),
-    /// Shows what a run did, and why it failed
+    /// Shows what a deploy or another run did, and why it failed
     Logs(inspect::runs::OfRun),
-    /// Saves an HTML page that shows how long each step of a run took
+    /// Saves an HTML page that shows how long each step of a deploy took
     Timeline(inspect::runs::Timeline),
     /// Explains an error
     Explain(inspect::explain::Explain),
@@ -101,7 +101,7 @@ enum Command {
     /// Installs cdkd in the account, or upgrades it
     #[command(alias = "upgrade")]
     Install(set_up::installation::Install),
-    /// Creates storage for the assets of a region
+    /// Creates the asset bucket and image repository of a region
     Bootstrap(set_up::storage::Bootstrap),
     /// Shows where the state is stored, or restores the state of a stack
     #[command(subcommand)]
@@ -246,7 +246,9 @@ fn at_least_one(text: &str) -> std::result::Result<NonZero<u32>, String> {
 fn seconds_to_wait(text: &str) -> std::result::Result<u32, String> {
     let with_unit = || u32::try_from(cdkd_core::text::parse_duration(text)?.as_secs()).ok();
     let seconds = text.parse().ok().or_else(with_unit).filter(|seconds| *seconds <= LONGEST_WAIT);
-    seconds.ok_or_else(|| format!("write a number of seconds, at most {LONGEST_WAIT}, which is a day"))
+    seconds.ok_or_else(|| {
+        format!("write a number of seconds or a time such as `10m`, at most {LONGEST_WAIT} seconds (one day)")
+    })
 }
 
 #[cfg(test)]
@@ -307,7 +309,8 @@ mod tests {
 
     #[test]
     fn a_number_out_of_range_is_refused_by_the_name_of_its_flag() {
-        for (flag, value, why) in [("--concurrency", "0", "at least 1"), ("--wait-in-line", "90000", "a day")]
+        for (flag, value, why) in
+            [("--concurrency", "0", "at least 1"), ("--wait-in-line", "90000", "one day")]
         {
             let error =
                 parse(["cdkdctl", "deploy", flag, value].map(OsString::from)).err().unwrap().to_string();

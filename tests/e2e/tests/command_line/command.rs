@@ -308,7 +308,7 @@ fn cdkd_is_installed_examined_and_removed() {
     api.put_object(&state, record, br#"{"version": 9, "resources": {}}"#).unwrap();
     let elsewhere =
         run(api, &["upgrade", package, "--parameter", "StatePrefix=other"]).refuses("NotConfirmed");
-    assert!(elsewhere.contains("has no state records of Stays (us-east-1)"), "{elsewhere}");
+    assert!(elsewhere.contains("has no state of Stays (us-east-1)"), "{elsewhere}");
     run(api, &["uninstall", "--yes", "--everything"]).refuses("AssetStorageInUse");
     let assets = format!("cdkd-assets-{}-eu-west-1", api.account());
     assert!(api.in_region("eu-west-1").bucket_exists(&assets).unwrap());

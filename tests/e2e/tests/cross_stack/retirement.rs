@@ -59,7 +59,8 @@ fn e46_a_retired_export_stays_with_its_resources_until_its_last_importer_has_lef
     says(&world.try_deploy(consumer("RetireLate", &["retire-x"])).refused("ExportNotFound"), &["retired"]);
     let status = printed(&world, &["status"]);
     assert!(
-        status.contains("`retire-x` of Retiring (us-east-1) waits for RetireTheirs, RetireUser"),
+        status.contains("`retire-x` of Retiring (us-east-1), which was removed from the app, is kept until you remove its \
+            import from RetireTheirs, RetireUser"),
         "{status}"
     );
     assert!(printed(&world, &["graph", "--format", "dot"]).contains("retire-x (retired)"));

@@ -137,7 +137,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     api.set_service_calls(false).unwrap();
     let said = command(api, "deploy", "two", &[]).refuses(&format!("account {home}: "));
     assert!(
-        said.contains(&format!("account {WEB}: it was not started")) && both() == ["one", "one"],
+        said.contains(&format!("account {WEB}: its stacks were not started")) && both() == ["one", "one"],
         "{said}"
     );
     let result: Value = thread::scope(|scope| {

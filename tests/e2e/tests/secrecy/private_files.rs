@@ -74,7 +74,7 @@ fn the_outputs_file_has_the_credentials_that_the_resources_get() {
     let _denied = world.rule(denial.answer(400, "AccessDeniedException", "you may not"));
     let (printed, _) = deploy();
     assert!(
-        printed.contains("lacks the value of `OfHandler`") && printed.contains("you may not"),
+        printed.contains("lacks the value of the output `OfHandler`") && printed.contains("you may not"),
         "{printed}"
     );
 }

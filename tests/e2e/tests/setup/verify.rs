@@ -53,7 +53,7 @@ fn the_sample_apps_live_and_leave_nothing() {
     let output = verify(&aws, &["--stack-prefix", "Try", "--yes", "--only", &only]);
     assert!(output.status.success(), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("resources: queues, topics") && said.contains("`--only slow` tries"), "{said}");
+    assert!(said.contains("resources: queues, topics") && said.contains("`--only slow` tests"), "{said}");
     let report = std::fs::read_to_string(aws.folder().join("cdkd-verify.md")).unwrap();
     for scenario in scenarios {
         let row = report.lines().find(|line| line.contains(&format!("{scenario}: passed"))).unwrap();

@@ -79,7 +79,10 @@ fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
         app.all_stacks()
     });
     let stacks = stacks.map_err(|error| {
-        error.hint(format!("`{name}` may be a stack of this app; write `./{name}` for the folder"))
+        error.hint(format!(
+            "`{name}` is also a folder with another CDK app, so cdkd first checks whether the current app has a stack of that \
+             name. Fix the current app, or write `./{name}` for the folder"
+        ))
     })?;
     Ok(!find_stacks(&stacks, name).is_empty())
 }
@@ -105,8 +108,8 @@ fn refuse_template(path: &Path) -> Result<()> {
     let manifest = json!({ "version": "36.0.0", "artifacts": { "MyStack": stack } });
     let message = format!("`{}` is a template, and not an app or a cloud assembly", path.display());
     Err(Error::of(Code::AppNotFound, message).hint(format!(
-        "put it into a folder together with this `manifest.json`, replace `MyStack` with the name of the stack, \
-         and pass that folder: {manifest}"
+        "to deploy a plain template, put it into a folder with the following `manifest.json`, replace `MyStack` with the name \
+         of the stack, and pass that folder: {manifest}"
     )))
 }
 

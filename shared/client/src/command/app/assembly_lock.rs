@@ -28,9 +28,10 @@ impl AssemblyLock {
         // This command never reads while it writes, so its own id is in a stale lock that could not be removed.
         match running_owner(&folder.join(OF_WRITER)).filter(|writer| *writer != process) {
             Some(writer) => {
-                let message = format!("the process {writer} is synthesizing into `{}`", folder.display());
+                let message =
+                    format!("another command (process {writer}) is synthesizing into `{}`", folder.display());
                 Err(Error::of(Code::FileUnusable, message).hint(
-                    "wait for that command or end it, or synthesize into another folder with `--output`",
+                    "try again when that command has finished, or synthesize into another folder with `--output`",
                 ))
             }
             None => Ok(lock),

@@ -300,8 +300,10 @@ pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result
     let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
         let path = resolve(&folder, "manifest.json")?;
-        let bytes = document(&path)?
-            .ok_or_else(|| Error::of(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
+        let bytes = document(&path)?.ok_or_else(|| {
+            Error::of(Code::InvalidAssembly, format!("the cloud assembly has no `{path}`"))
+                .hint("synthesize the app again, and pass the whole `cdk.out` folder")
+        })?;
         let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
         let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
             ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
@@ -333,7 +335,8 @@ fn conflict(argument: &str, assembly: &Path) -> Error {
         "{argument} cannot be used with `{}`, which is an already synthesized cloud assembly",
         assembly.display()
     );
-    Error::of(Code::InvalidInput, message).hint("name the folder of the app instead")
+    Error::of(Code::InvalidInput, message)
+        .hint("pass the folder with the app's `cdk.json` instead of the assembly")
 }
 
 pub fn on_path(name: &str) -> Option<PathBuf> {

@@ -105,8 +105,11 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
         // An exclusion that is misunderstood would select what it was to protect.
         let word = &exclusion[1..];
         if glob(word).is_none() && find(assembly, word, wildcards).is_empty() {
-            return Err(Error::of(Code::InvalidInput, format!("cdkdctl does not understand `{exclusion}`"))
-                .hint("exclude each stack with a separate argument, such as `'!Canary' '!Dev/*'`"));
+            return Err(Error::of(
+                Code::InvalidInput,
+                format!("`{exclusion}` is not a valid pattern for excluding stacks"),
+            )
+            .hint("exclude each stack with a separate argument, such as `'!Canary' '!Dev/*'`"));
         }
         // For CDK, `Web/**` also matches `Web` itself.
         for word in [word, word.trim_end_matches("/**")] {

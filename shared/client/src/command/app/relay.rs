@@ -52,7 +52,7 @@ pub fn run_other(command: Command, relayed: Relayed, failure: &str) -> Result<()
     })
 }
 
-const SEE_ABOVE: &str = "see its output above";
+const SEE_ABOVE: &str = "fix the error in the output above, and run the command again";
 
 /// Fails unless the tool has succeeded.
 pub fn check(status: ExitStatus) -> Result<()> {
@@ -71,7 +71,7 @@ pub fn with_compiler_errors(error: &Error) -> String {
     if !lines.is_empty() {
         paragraphs.push(lines.join("\n"));
     }
-    paragraphs.push("The log of the job has the whole output.".to_owned());
+    paragraphs.push("The log of the CI job has the whole output.".to_owned());
     paragraphs.join("\n\n")
 }
 

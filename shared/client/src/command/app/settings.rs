@@ -108,7 +108,7 @@ pub fn variable(name: &str) -> Option<String> {
 pub fn read_json(file: &Path) -> Result<Value> {
     let bytes = std::fs::read(file).map_err(|error| unusable(file, &error))?;
     serde_json::from_slice(&json::to_utf8(bytes))
-        .map_err(|error| unusable(file, &format!("it is not JSON: {error}")))
+        .map_err(|error| unusable(file, &format!("the file is not JSON: {error}")))
 }
 
 /// Writes a file, and creates the folders that it needs.

@@ -52,7 +52,7 @@ pub struct Config {
     /// The AWS profile; defaults to `CDK_PROFILE`, or `profile` in `cdk.json`
     #[arg(long, global = true, value_name = "NAME")]
     pub profile: Option<String>,
-    /// A role to assume before anything else
+    /// An IAM role that cdkdctl assumes for all its calls to AWS
     #[arg(long, global = true, value_name = "ARN")]
     pub role_arn: Option<String>,
     /// Also prints logical ids, CDK's automatic exports, the properties of new resources, and the S3 locations of a run
@@ -145,7 +145,7 @@ pub fn definition() -> clap::Command {
     Arguments::command().mut_subcommands(|command| {
         if has(WITH_APP, command.get_name()) {
             let options = AppOptions::augment_args(clap::Command::new(""));
-            let help = "The region for stacks that specify none. For deployed stacks, selects only stacks in this region";
+            let help = "The region of stacks without an `env`. For deployed stacks, selects only stacks in this region";
             command.args(options.get_arguments()).arg(region.clone().help(help))
         } else if has(WITH_STORAGE, command.get_name()) {
             command.arg(region.clone().help("The region of the asset storage; defaults to that of the installation"))
@@ -215,7 +215,10 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
         config.notes.extend(cdk_flags::malformed_settings(&settings));
     }
     if app.is_some_and(|app| app.source.is_none()) && !config.app_options.context.is_empty() {
-        config.notes.push("`--context` has no effect on an app that is already synthesized".to_owned());
+        config.notes.push(
+            "`--context` has no effect on an app that is already synthesized; to apply it, synthesize the app again with it"
+                .to_owned(),
+        );
     }
     Ok(arguments)
 }

@@ -57,10 +57,10 @@ impl Installations {
         }
         let error = (!closed.is_empty()).then(|| {
             let message = format!(
-                "cdkd in {} of account {} is not installed, or does not trust {}",
-                home.region,
-                closed.join(" or "),
-                home.caller
+                "{} may not assume the role `cdkd-deployer` in account {}: cdkd is not installed there in {}, or does not trust you",
+                home.caller,
+                closed.join(" and "),
+                home.region
             );
             Error::of(Code::WrongAccount, message).hint(format!(
                 "run {} in that account, and allow `sts:AssumeRole` for its roles in this account; or name only stacks of \
@@ -76,7 +76,12 @@ impl Installations {
     }
 
     pub fn client(&self, account: &Account) -> Result<&Client> {
-        let unknown = || Error::of(Code::InternalError, format!("account {account} is not connected"));
+        let unknown = || {
+            Error::of(
+                Code::InternalError,
+                format!("cdkdctl did not sign in to account {account}, which the plan needs"),
+            )
+        };
         self.0.get(account).ok_or_else(unknown)
     }
 
@@ -214,8 +219,11 @@ fn has_stack(run: &AccountRun, name: &str) -> bool {
 /// Refuses what cannot be assigned to an account.
 pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     if !input.recreate.is_empty() {
-        return Err(Error::of(Code::InvalidInput, "`--recreate` works in one account at a time")
-            .hint("name only the stack of the resource, with `--exclusively`"));
+        return Err(Error::of(
+            Code::InvalidInput,
+            "`--recreate` works in one account at a time, and this deploy includes several accounts",
+        )
+        .hint("name only the stack of the resource, with `--exclusively`"));
     }
     // Each run sees only its own stacks, so none would notice that another one has the same logical id.
     if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
@@ -235,7 +243,8 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         let message = format!(
             "parameters or resources to adopt are given for stack `{name}`, which is not part of this deploy"
         );
-        Err(Error::of(Code::UnknownParameter, message))
+        Err(Error::of(Code::UnknownParameter, message)
+            .hint("correct the stack name in `--parameter` or `--adopt`, or add that stack to the deploy"))
     })
 }
 

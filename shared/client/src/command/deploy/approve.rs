@@ -24,7 +24,8 @@ const TRIES: usize = 3;
 const MOST_PLANS: usize = 50;
 
 /// Why a person is asked whose deploy has had its turn, and has to wait again.
-const LOST_PLACE: &str = "other runs deployed in the meantime, so it would also overwrite the changes of runs that were queued after it";
+const LOST_PLACE: &str =
+    "it has to queue again behind newer deploys of the same stacks, and will then overwrite their changes";
 
 /// Why a person is asked who has confirmed another plan in the same command.
 const OTHER_PLAN: &str = "the plan changed after you approved it";

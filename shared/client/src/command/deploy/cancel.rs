@@ -21,13 +21,14 @@ use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
 /// `docs/reference/limitations.md` has the time limits.
-const HOW_LONG: &str = "The rollback usually starts within seconds. An operation that AWS cannot abort has to finish first: that \
- takes up to an hour for a custom resource in CloudFormation, and has no limit for other resources, such \
- as a database. Ctrl-C only stops waiting; the run is still cancelled.";
+const HOW_LONG: &str = "The rollback usually starts within seconds. An operation that AWS cannot abort has to finish first: \
+    that takes up to an hour for a custom resource in CloudFormation, and has no limit for other resources, such as a \
+    database. Ctrl-C only stops waiting; the deploy is still cancelled.";
 
 #[derive(Args)]
 pub struct Cancel {
-    /// The name of the run, a prefix of it, its ARN, or one of its stacks; defaults to the only run in progress
+    /// The deploy or destroy: its run id or a prefix of that, its execution ARN, or one of its stacks. Optional if only one is
+    /// in progress
     #[arg(value_name = "RUN | STACK")]
     pub target: Option<String>,
 }
@@ -182,7 +183,10 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
 
     if runs.len() > 1 {
         let names: Vec<String> = runs.iter().map(Running::describe).collect();
-        let message = format!("several runs are in progress: {}", names.join(", "));
+        let message = format!(
+            "several runs are in progress, and only one can be cancelled at a time: {}",
+            names.join(", ")
+        );
         let commands: Vec<String> =
             runs.iter().map(|run| NextCommand::cancel(Some(run.name())).to_string()).collect();
         return Err(Error::of(Code::InvalidInput, message)
@@ -238,7 +242,8 @@ async fn conclude(
         None => "The run had already ended, so it was not cancelled.",
         Some(_) if !has_begun => "Cancelled. The run changed nothing.",
         Some(_) if !is_deploy => {
-            "Stopped. Resources that were already deleted are not restored. The next run waits for deletes that are still in progress."
+            "Stopped. Resources that were already deleted are not restored. To delete the rest, destroy the stacks again; to \
+             create the deleted ones anew, deploy."
         }
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "Cancelled.",

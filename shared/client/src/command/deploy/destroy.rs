@@ -54,13 +54,13 @@ pub struct Destroy {
     /// How many stacks are destroyed at the same time; the default and the maximum is 40
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
     stack_concurrency: Option<NonZero<u32>>,
-    /// Leaves this resource in AWS, and any with the same logical id in the other stacks
+    /// Leaves this resource in AWS. This also applies to resources with the same logical id in the other destroyed stacks
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     retain: Vec<String>,
     /// Retains all resources, and only removes the stacks from cdkd's state
     #[arg(long, conflicts_with = "retain")]
     retain_all: bool,
-    /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
+    /// Waits up to this many seconds, or a time such as `10m`, for other deploys or destroys of the same stacks to finish
     #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
     wait_in_line: Option<u32>,
     /// Shows only what would be deleted and what would be retained, and fails if a destroy would be refused
@@ -69,7 +69,7 @@ pub struct Destroy {
     /// Allows data loss for this resource, and refuses it for all others
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
-    /// The plan id that `--dry-run` printed. Needed if the installation requires a saved plan for these stacks
+    /// The plan id that `--dry-run` printed. Needed for stacks that are listed in the installation's `SavedPlanStacks`
     #[arg(long, value_name = "ID")]
     plan: Option<String>,
     /// Skips the confirmation prompt
@@ -96,7 +96,9 @@ impl Destroy {
             && let Some(name) = Box::pin(deployed.possible_construct_path()).await
         {
             terminal
-                .warn(&format!("`{name}` may be the construct path of a different stack of the app, so this destroy refuses to delete data"));
+                .warn(&format!("`{name}` is taken as the name of a deployed stack, but may be the construct path of a \
+                    different stack of the app. To be safe, this destroy refuses to delete data; run it without `--yes` \
+                    to check the stack first"));
             self.refuses_data_loss = true;
         }
 
@@ -114,7 +116,8 @@ impl Destroy {
             && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
         {
             let message = "`--plan`, `--retain` and `--allow-data-loss` work in one region at a time, and these stacks are in several regions";
-            return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
+            return Err(Error::of(Code::AmbiguousStack, message)
+                .hint("add `--region`, and run the command once for each region"));
         }
         let mut runs = Vec::new();
         for NamedStacks { stacks, region } in found {
@@ -386,7 +389,7 @@ impl Destroy {
             Ok(blockers) => self.way_out(client, &blockers).await,
             Err(error) => {
                 format!(
-                    "destroy the importing stacks first; cdkd could not check which stacks import from them: {}",
+                    "destroy the importing stacks first. Further stacks may import from those, which cdkd could not check: {}",
                     error.message
                 )
             }
@@ -523,13 +526,14 @@ async fn confirm_absence(client: &Client, missing: &[RecordKey], terminal: &Term
                     format!("{key} is managed by CloudFormation, not by cdkd"),
                 )
                 .hint(format!(
-                    "destroy it with `cdk destroy`, adopt it with {}, or name only the other stacks",
+                    "destroy it with `cdk destroy`; or move it to cdkd with {}, and then run this command again",
                     NextCommand::adopt([key])
                 )));
             }
             Err(error) if error.is(Code::AccessDenied) => {
                 terminal.warn(&format!(
-                    "cdkd does not manage {key}, and could not check whether CloudFormation does: {}",
+                    "cdkd does not manage {key}, and could not check whether CloudFormation does: {}. If the stack is in \
+                     CloudFormation, delete it with `cdk destroy`",
                     error.message
                 ));
             }
@@ -624,7 +628,11 @@ async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal
 /// Returns the reads between all stacks. A read never refuses a destroy, so neither does a failure to find them.
 async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
     let reads = OutputReads::load(client).await.inspect_err(|error| {
-        terminal.note(&format!("the stacks that read outputs are not shown: {}", error.message));
+        terminal.note(&format!(
+            "stacks that read outputs of these stacks with `Fn::GetStackOutput` are not shown, because cdkdctl \
+             could not check for them: {}",
+            error.message
+        ));
     });
     reads.unwrap_or_default()
 }
@@ -638,7 +646,7 @@ fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) ->
     outputs.retain(|reader, _| !all.contains(reader));
     let sentence = |(reader, count)| {
         format!(
-            "{reader} reads {} of {key}, and cannot be deployed after that stack is destroyed",
+            "{reader} reads {} of {key}, and cannot be deployed after that stack is destroyed until you remove the reference",
             several(count, "output")
         )
     };
@@ -705,10 +713,15 @@ async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> R
         other => other.map(|_| None),
     };
     let why = match started {
-        Ok(None) => "the installed `cdkd-destroy` has no dry run".to_owned(),
+        Ok(None) => format!(
+            "the installed version of cdkd has no dry run for a destroy; upgrade it with {}",
+            NextCommand::upgrade()
+        ),
         Err(error) if error.is(Code::AccessDenied) => error.message.clone(),
         other => return other,
     };
-    terminal.note(&format!("this dry run checks only the state and the imports: {why}"));
+    terminal.note(&format!(
+        "this dry run only lists the resources and checks the imports, so the real destroy may still be refused: {why}"
+    ));
     Ok(None)
 }

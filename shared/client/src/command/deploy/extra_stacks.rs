@@ -25,7 +25,8 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
         let extra = &taken - &of_cdk(assembly, &app.stacks, arguments);
         if !extra.is_empty() {
             terminal.warn(&format!(
-                "this also deploys {}, which `cdk deploy` would not deploy",
+                "this also deploys {}, which `cdk deploy` would not deploy; to deploy only certain stacks, name \
+                 them and add `--exclusively`",
                 names(assembly, &extra)
             ));
         }
@@ -39,7 +40,8 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     for AppExport { producer, name } in app.inspect(request.zip(), inspect).unwrap_or_default() {
         if !request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some()) {
             terminal.warn(&format!(
-                "unless the export `{name}` exists elsewhere, this also deploys {producer}, which `cdk deploy` would not deploy"
+                "a selected stack imports `{name}`. Unless that export already exists, this also deploys {producer}, which \
+                 `cdk deploy` would not deploy; `--exclusively` prevents that"
             ));
             may_add_producer = true;
         }

@@ -50,9 +50,9 @@ impl FileChanges {
             let mut received = Vec::new();
             self.snapshots.recv_many(&mut received, usize::MAX).await;
             let mut passing: Vec<Snapshot> = received.into_iter().collect::<Result<_>>()?;
-            let latest = passing
-                .pop()
-                .ok_or_else(|| Error::of(Code::InternalError, "the files are no longer watched"))?;
+            let latest = passing.pop().ok_or_else(|| {
+                Error::of(Code::InternalError, "`watch` has stopped receiving file changes")
+            })?;
 
             // The synthesis may have read an edit that has been taken back since. If that repeats, it makes the edit itself.
             let changed = changed_file(&self.deployed, &latest, idle_since);

@@ -97,7 +97,7 @@ pub fn top_level(
     }
     if !app.stacks.is_empty() {
         return Err(Error::of(Code::InvalidInput, "`--all` cannot be used with names of stacks")
-            .hint("leave one of them out"));
+            .hint("leave out either `--all` or the names"));
     }
 
     let mut paths = Vec::new();
@@ -107,7 +107,9 @@ pub fn top_level(
             paths.push(path.clone());
         } else {
             let account = stack.artifact.environment.account.as_deref().unwrap_or_default();
-            terminal.warn(&format!("`{path}` belongs to account {account}, so it is left out of `--all`"));
+            terminal.warn(&format!(
+                "`{path}` belongs to account {account}, so it is left out of `--all`; name the stack to include it"
+            ));
         }
     }
     if paths.is_empty() {

@@ -29,7 +29,8 @@ pub fn merge<'a>(
         let of_account = |text: &str| format!("account {account}: {text}");
         let Some(ended) = results.remove(account) else {
             warnings.push(of_account(
-                "it was not started, because the run failed in an account that it depends on",
+                "its stacks were not started, because they depend on an account in which the deploy failed; fix that \
+                 failure, and deploy again",
             ));
             accounts.insert(account.to_string(), json!({ "outcome": Outcome::NotStarted }));
             continue;

@@ -58,7 +58,8 @@ const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of 
 pub struct Deploy {
     #[command(flatten)]
     pub planning: PlanArguments,
-    /// Deploys exactly the saved plan with this id, like executing a change set. Fails if the plan is out of date
+    /// Deploys exactly the saved plan with this id, like executing a change set. `plan` prints the id. Fails if the plan is out
+    /// of date
     #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
     pub plan: Option<String>,
     /// The changes that need an approval: never, any-change, broadening or destructive
@@ -82,13 +83,14 @@ pub struct Deploy {
     /// Waits until all resources have stabilized, such as CloudFront distributions
     #[arg(long)]
     settled: bool,
-    /// Creates no resources of a new stack until the stacks that it depends on are deployed
+    /// Starts a new stack only after the stacks that it depends on are deployed. By default, some of its resources are created
+    /// earlier
     #[arg(long)]
     no_early_creates: bool,
     /// How many stacks are deployed at the same time; the default and the maximum is 40
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
     stack_concurrency: Option<NonZero<u32>>,
-    /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
+    /// Waits up to this many seconds, or a time such as `10m`, for other deploys or destroys of the same stacks to finish
     #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
     wait_in_line: Option<u32>,
     /// Cancels older deploys of the same stacks that are still queued

@@ -12,7 +12,7 @@ pub fn read(given: &[String]) -> Result<Option<MoveResources>> {
     let mut all =
         MoveResources { auto: given.iter().any(|value| value == "auto"), ..MoveResources::default() };
     for file in given.iter().filter(|value| *value != "auto").map(Path::new) {
-        let form = r#"it must have the form {"environments": [{"account", "region", "resources": {"Stack.OldId": "Stack.NewId"}}]}"#;
+        let form = r#"the mapping file must have the form {"environments": [{"account", "region", "resources": {"Stack.OldId": "Stack.NewId"}}]}"#;
         let listed: MoveResources =
             serde_json::from_value(read_json(file)?).map_err(|_| unusable(file, form))?;
         all.auto |= listed.auto;

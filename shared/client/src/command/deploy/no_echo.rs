@@ -111,7 +111,8 @@ impl GivenParameters<'_> {
         }
 
         let message = format!(
-            "parameter `{name}` of `{stack}` is `NoEcho`, but its value is given in plain text; nothing was sent"
+            "parameter `{name}` of `{stack}` is `NoEcho`, but its value is given in plain text, which would be stored in the \
+             execution history; nothing was sent"
         );
         Error::of(Code::PlaintextSecretError, message).hint(format!(
             "store it in the stack's region with `aws secretsmanager create-secret --name {} --secret-string VALUE`, and run `{}`",

@@ -45,7 +45,7 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
         let why = match Box::pin(plaintext(&text, key, client)).await {
             Ok(plain) if plain.contains(MASK) => notes.as_ref().map_or_else(
                 |error| error.message.clone(),
-                |_| format!("it contains `{MASK}`, so it may be a masked secret"),
+                |_| format!("it contains `{MASK}`, so it may be a masked secret; read the secret from where it is stored"),
             ),
             Ok(plain) => {
                 *value = plain.into();
@@ -53,7 +53,7 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
             }
             Err(error) => error.message.clone(),
         };
-        terminal.warn(&format!("the outputs file lacks the value of `{name}` of {key}: {why}"));
+        terminal.warn(&format!("the outputs file lacks the value of the output `{name}` of {key}: {why}"));
     }
 }
 

@@ -59,7 +59,7 @@ impl Plan {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.markdown && config.json {
             return Err(Error::of(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
-                .hint("leave one of them out"));
+                .hint("leave out either `--markdown` or `--json`"));
         }
         // With `--ci`, the progress would end up in the comment.
         let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
@@ -112,7 +112,8 @@ impl Plan {
             return Err(refusal.into());
         }
         reason.map_or(Ok(()), |reason| {
-            Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}")))
+            Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}"))
+                .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
         })
     }
 }

@@ -73,13 +73,13 @@ pub struct PlanArguments {
     /// Uses the defaults for parameters without a value, instead of the values of the last deploy
     #[arg(long)]
     no_previous_parameters: bool,
-    /// A tag for all stacks. These replace the tags of the stacks in the app
+    /// A tag for all stacks. If you give any, they replace the stack tags that the app sets
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = tag)]
     tags: Vec<(String, String)>,
-    /// An SNS topic that is notified when the run ends
+    /// An SNS topic that is notified when the deploy ends
     #[arg(long, value_name = "ARN")]
     notification_arns: Vec<String>,
-    /// Takes over an existing resource instead of creating it. The id is what `Ref` returns
+    /// Imports an existing resource instead of creating it. The id is what `Ref` returns
     #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
     existing: Vec<(String, String)>,
     /// Imports an existing resource instead of creating it, if the app gives it a fixed name and a `Retain` policy
@@ -104,7 +104,7 @@ pub struct PlanArguments {
     /// Allows data loss for this resource, and refuses it for all others
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
-    /// Does not fall back to CloudFormation for exports and outputs that no cdkd stack has
+    /// Looks for imported exports and outputs only in cdkd's stacks, and not also in CloudFormation
     #[arg(long)]
     no_cfn_fallback: bool,
     /// Also deploys the stacks that import or read a changed value, even stacks of other apps
@@ -129,7 +129,7 @@ pub struct PlanArguments {
     /// How many minutes the alarms are monitored after the stacks are deployed
     #[arg(long, value_name = "MINUTES", requires = "rollback_trigger_alarm_arns", value_parser = clap::value_parser!(u32).range(..=180))]
     monitoring_time_minutes: Option<u32>,
-    /// The IAM path of cdkd's roles in other accounts (their parameter `RolePath`)
+    /// The IAM path of cdkd's roles in other accounts, if cdkd was installed there with the parameter `RolePath`
     #[arg(long, value_name = "PATH", value_parser = role_path)]
     role_path: Option<String>,
 }
@@ -144,7 +144,7 @@ fn role_path(text: &str) -> std::result::Result<String, String> {
     let is_path = text.starts_with('/') && text.ends_with('/');
     is_path
         .then(|| text.to_owned())
-        .ok_or_else(|| "write it between slashes, such as `/platform/`".to_owned())
+        .ok_or_else(|| "an IAM path begins and ends with a slash, such as `/platform/`".to_owned())
 }
 
 /// An empty text is no tag, but takes the place of those in `cdk.json`.
@@ -160,7 +160,7 @@ pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
 pub fn of_stack(text: &str) -> std::result::Result<(String, String), String> {
     let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
     read.ok_or_else(|| {
-        "write the stack, the logical id and the id, such as `WebApp:Files=my-bucket`".to_owned()
+        "write the stack, the logical id and the physical id, such as `WebApp:Files=my-bucket`".to_owned()
     })
 }
 
@@ -314,7 +314,7 @@ fn refuse_warnings(
         Code::SynthesisFailed,
         format!("the app has warnings, which `--strict` refuses: {warning}"),
     )
-    .hint("correct or acknowledge them in the app"))
+    .hint("fix them in the app, or acknowledge them with `Annotations.of(scope).acknowledgeWarning(id)`"))
 }
 
 impl PlanArguments {
@@ -390,8 +390,10 @@ impl PlanArguments {
         {
             // If no other account trusts this one, each is probably deployed by a command of its own.
             (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
-                terminal
-                    .announce(&format!("Stacks of other accounts are left out, because {}.", error.message));
+                terminal.announce(&format!(
+                    "Stacks of other accounts are left out, because {}. Deploy them with credentials for their own account.",
+                    error.message
+                ));
             }
             (_, Some(error)) => return Err(error),
             (reached, None) => {
@@ -567,8 +569,9 @@ impl Request {
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let Some(installations) = &self.installations {
             let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {
-                let message = "no account has a stack with resources to deploy";
-                return Err(Error::of(Code::StackNotFound, message));
+                let message = "none of the selected stacks has resources to deploy, in any account";
+                return Err(Error::of(Code::StackNotFound, message)
+                    .hint(format!("select other stacks; {} shows those of the app", NextCommand::list())));
             };
             return Box::pin(installations.deploy(&plans, &self.whole_input(), terminal)).await;
         }

@@ -31,7 +31,8 @@ use crate::screen::terminal::Terminal;
 pub struct Rollback {
     /// The names or construct paths of stacks, or patterns; defaults to all stacks of the deploy
     pub stacks: Vec<String>,
-    /// The run or the commit to roll back to; append `~1` for the state just before it. By default, the last deploy is rolled
+    /// The run id or the commit of the deploy to return to, as `history` lists them; append `~1` for the state just before it.
+    /// By default, the last deploy is rolled
     /// back
     #[arg(long, value_name = "RUN | COMMIT")]
     to: Option<String>,
@@ -71,7 +72,7 @@ pub struct Rollback {
     /// Keeps exports that the earlier deploy did not have, and their resources, as long as other stacks import them
     #[arg(long)]
     retire_exports: bool,
-    /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
+    /// Waits up to this many seconds, or a time such as `10m`, for other deploys or destroys of the same stacks to finish
     #[arg(long, value_name = "SECONDS", value_parser = crate::seconds_to_wait)]
     wait_in_line: Option<u32>,
     /// The CDK command line tool takes this for all stacks of the app, which is the default here.
@@ -139,7 +140,8 @@ impl Rollback {
 
         let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
         if keys.is_empty() {
-            return Err(Error::of(Code::StackNotFound, "the app has no stacks in this account and region"));
+            return Err(Error::of(Code::StackNotFound, "the app has no stacks in this account and region")
+                .hint("use the credentials and the region with which the app was deployed"));
         }
         let named = region_runs::NamedStacks::of(keys.keys());
         let stacks = NamedStacks {
@@ -154,8 +156,9 @@ impl Rollback {
         }
 
         let message = format!("`{given}` is not a deploy of the app in this folder");
-        Err(Error::of(Code::CannotRollBack, message)
-            .hint("run the command in the folder of its own app, or name the stacks"))
+        Err(Error::of(Code::CannotRollBack, message).hint(
+            "run the command in the folder of the app that it deployed, or name the stacks to roll back",
+        ))
     }
 
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
@@ -232,9 +235,10 @@ async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Resu
         return Ok(());
     }
 
-    let message = format!("the last deploy of `{name}` includes no stack of the app in this folder");
+    let message =
+        format!("the last deploy under the app name `{name}` includes no stack of the app in this folder");
     Err(Error::of(Code::CannotRollBack, message)
-        .hint(format!("name the stacks, or add `--app-name {name}` to undo that deploy")))
+        .hint(format!("name the stacks to roll back, or add `--app-name {name}` to undo that deploy anyway")))
 }
 
 /// Says how to go on if the earlier version of a stack does not fit the other stacks. The usual hints of these errors are about changing the app.

@@ -25,7 +25,15 @@ pub fn reason(planned: &Ended) -> Option<String> {
     if stacks.is_empty() {
         return planned.view.notices.iter().find(|notice| is_notice(notice)).cloned();
     }
-    Some(format!("this installation changes {} {NOTICE}", abridged(&stacks, NAMED, ", ")))
+    Some(rule_in_words(&stacks))
+}
+
+/// Says what the rule demands for some stacks.
+pub fn rule_in_words(stacks: &[String]) -> String {
+    format!(
+        "an administrator's rule (`SavedPlanStacks`) allows changing {} {NOTICE}, which works like a change set",
+        abridged(stacks, NAMED, ", ")
+    )
 }
 
 /// Whether a notice says that the installation needs a saved plan.
@@ -74,7 +82,8 @@ mod tests {
         assert_eq!(reason_of(json!({ "shown": [unchanged, free] })), None);
         assert_eq!(
             reason_of(json!({ "shown": [unchanged, plan("Data", true, json!([])), checked] })).unwrap(),
-            "this installation changes Data (eu-west-1), Api (eu-west-1) only by a saved plan"
+            "an administrator's rule (`SavedPlanStacks`) allows changing Data (eu-west-1), Api (eu-west-1) only by a saved \
+             plan, which works like a change set"
         );
     }
 

@@ -21,9 +21,13 @@ const LOGS: Duration = Duration::from_secs(2);
 /// Runs until Ctrl-C or an error ends it. One deploy runs at a time, and the next one has everything that was saved meanwhile.
 pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Result<()> {
     let app = config.app()?;
-    if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || config.print {
-        let message = "`watch` needs an app with a `cdk.json`, and cannot be used with `--plan`, `--dry-run` or `--print`";
-        return Err(Error::of(Code::InvalidInput, message));
+    if app.source.is_none() {
+        let message = "`watch` needs an app with a `cdk.json`, and cannot watch a synthesized cloud assembly";
+        return Err(Error::of(Code::InvalidInput, message).hint("run it in the folder of the app"));
+    }
+    if deploy.plan.is_some() || deploy.dry_run || config.print {
+        let message = "`watch` cannot be used with `--plan`, `--dry-run` or `--print`";
+        return Err(Error::of(Code::InvalidInput, message).hint("leave out that flag"));
     }
     let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(deploy.outputs_file()).collect();
     let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
@@ -124,7 +128,9 @@ impl Logs {
 
     fn show_failure(&mut self, error: Error, terminal: &Terminal) {
         if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
-            terminal.show_error(&error.hint("logs may be missing; `--no-logs` turns them off"));
+            terminal.show_error(&error.hint(
+                "`watch` keeps deploying, but may not show all logs of your functions; `--no-logs` turns them off",
+            ));
         }
     }
 }

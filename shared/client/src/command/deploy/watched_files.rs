@@ -47,7 +47,12 @@ struct Pattern {
 
 impl Pattern {
     fn parse(text: &str, app: &Path) -> Result<Self> {
-        let refusal = |why: &str| unusable(app, &format!("`watch` has the pattern `{text}`: {why}"));
+        let refusal = |why: &str| {
+            unusable(
+                app,
+                &format!("the pattern `{text}` under `watch` in `cdk.json` is not supported: {why}"),
+            )
+        };
         if text.starts_with('!') || ["!(", "@(", "+(", "*(", "?("].iter().any(|group| text.contains(group)) {
             return Err(refusal("write alternatives as `{a,b}`, and list the files to ignore in `exclude`"));
         }

@@ -61,7 +61,7 @@ impl Deployed<'_> {
         }
         if !error.is(Code::AppNotFound) && !config.stacks.is_empty() {
             self.terminal.warn(&format!(
-                "the app failed to synthesize, so the names are treated as names of deployed stacks: {}",
+                "the app failed to synthesize, so the names are treated as names of deployed stacks, and not as construct paths: {}",
                 error.message
             ));
         }
@@ -158,17 +158,19 @@ impl Deployed<'_> {
 
         if !is_in_account(stack, &self.client.account) {
             let account = environment.account.as_deref().unwrap_or_default();
-            let message =
-                format!("the app has `{path}` in account {account}, and not in {}", self.client.account);
+            let message = format!(
+                "the app has `{path}` in account {account}, but your credentials are for account {}",
+                self.client.account
+            );
             return Err(Error::of(Code::WrongAccount, message)
-                .hint(format!("use the credentials of that account; {NAMESAKE}")));
+                .hint(format!("use credentials for account {account}; {NAMESAKE}")));
         }
 
         let region = environment.region.as_deref().or(self.config.region.as_deref());
         let key = RecordKey::parse(&stack.artifact.name, region.unwrap_or(self.client.region.as_str()))?;
         match self.config.only_region() {
             Some(asked) if !asked.eq_ignore_ascii_case(key.region.as_str()) => {
-                let message = format!("the app has `{path}` in {}, and not in {asked}", key.region);
+                let message = format!("the app has `{path}` in {}, but you asked for {asked}", key.region);
                 Err(Error::of(Code::StackNotFound, message).hint(format!("leave out `--region`; {NAMESAKE}")))
             }
             _ => Ok(key),
@@ -238,7 +240,7 @@ impl Deployed<'_> {
             if client.in_cloudformation(&key).await? == InCloudFormation::Nothing
                 && client.record(&key).await.is_err()
             {
-                self.terminal.note(&format!("CloudFormation does not have {key}"));
+                self.terminal.note(&format!("CloudFormation does not have {key}, so it is skipped"));
                 stacks.remove(&key);
             }
         }
@@ -274,7 +276,8 @@ fn refuse_namesakes(
     match namesakes(meant, on_record).next() {
         Some(other) if named.region.is_none() => {
             let message = format!(
-                "these stacks may be in several regions, and {other} has the same name as one of them but is not selected"
+                "the selected stacks are not all in one known region, and the command could also affect {other}, which only \
+                 has the same name as one of them"
             );
             Err(Error::of(Code::AmbiguousStack, message)
                 .hint("run the command for each region, with `--region`"))

@@ -55,14 +55,14 @@ impl History {
                 return Ok(());
             }
 
-            let message = format!("no stack `{}` has a history", filter.words().join("` or `"));
+            let message = format!("cdkd knows no deploys of a stack `{}`", filter.words().join("` or `"));
             return Err(Error::of(Code::StackNotFound, message)
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
         if config.json {
             terminal.print(&format!("{:#}", items.iter().map(as_json).collect::<Value>()));
         } else if items.is_empty() {
-            terminal.note("no stack has a history yet");
+            terminal.note("no stack has a history yet; each deploy adds an entry");
         } else {
             let head = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
             // An entry has only logical ids. The resources that are still deployed have their construct paths.

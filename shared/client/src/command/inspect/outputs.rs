@@ -80,7 +80,7 @@ async fn reveal(
             match Box::pin(client.read_secret(secret, region)).await {
                 Ok(plain) => *text = text.replace(&secret.token, &plain),
                 Err(error) => terminal.warn(&format!(
-                    "an output shows a secret reference instead of its value: {}",
+                    "an output shows a secret reference instead of its value, because cdkdctl could not read that secret: {}",
                     error.message
                 )),
             }
@@ -95,8 +95,11 @@ fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
     for (output, value) in outputs {
         let name = format!("{prefix}{}", variable(output));
         let refused = |why: &str, hint: &str| {
-            Err(Error::of(Code::InvalidInput, format!("the output `{output}` would be `{name}`, {why}"))
-                .hint(hint))
+            Err(Error::of(
+                Code::InvalidInput,
+                format!("the output `{output}` would become the shell variable `{name}`, {why}"),
+            )
+            .hint(hint))
         };
         let is_reserved =
             |reserved: &str| name == reserved || reserved.ends_with('_') && name.starts_with(reserved);

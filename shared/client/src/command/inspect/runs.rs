@@ -85,7 +85,8 @@ async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
 
 #[derive(Args)]
 pub struct OfRun {
-    /// The name of a run, a prefix of it, or its ARN. A stack name or pattern selects its last deploy or destroy. Defaults to the
+    /// A run id as `runs` lists it, a prefix of one, or an execution ARN. A stack name or pattern selects its last deploy or
+    /// destroy. Defaults to the
     /// latest run
     #[arg(value_name = "RUN | STACK")]
     pub target: Option<String>,
@@ -135,7 +136,11 @@ impl OfRun {
         let Some(run) = &self.target else {
             let mut newest = newest(client, if with_plans { 1 } else { MOST_RUNS }).await?.into_iter();
             let newest = newest.find(|execution| with_plans || !is_plan(execution));
-            return newest.map(|newest| newest.arn).ok_or_else(|| no_run("there are no runs yet"));
+            return newest.map(|newest| newest.arn).ok_or_else(|| {
+                no_run(
+                    "there are no runs yet: nothing was planned, deployed or destroyed in this account and region",
+                )
+            });
         };
         if run.starts_with("arn:") {
             return Ok(run.clone());
@@ -160,7 +165,10 @@ impl OfRun {
         }
         match alike.as_slice() {
             [execution] => Ok(execution.arn.clone()),
-            _ => Err(no_run(&format!("the names of {} runs begin with `{run}`", alike.len()))),
+            _ => Err(no_run(&format!(
+                "the names of {} runs begin with `{run}`; give more of the name",
+                alike.len()
+            ))),
         }
     }
 }
@@ -237,7 +245,7 @@ impl Timeline {
         }
         let Some(page) = client.document(&key).await? else {
             let why: &str = match client.poll(&execution).await? {
-                None => "it is still running",
+                None => "it is still running; try again when it has ended",
                 Some(ended) if ["ABORTED", "TIMED_OUT"].contains(&ended.status.as_str()) => {
                     &format!("it was stopped; {} shows its steps", NextCommand::logs(&execution))
                 }

@@ -100,10 +100,10 @@ impl Details {
             client.live_deploys(),
             client.lost_records()
         );
-        let lost = or_note(lost, "lost state records", terminal);
+        let lost = or_note(lost, "stacks whose state file was deleted or damaged", terminal);
         let graph = or_note(
             unless_lost(graph, &lost, terminal),
-            "retired exports and outdated output references",
+            "removed exports that are still imported, and outdated `Fn::GetStackOutput` references,",
             terminal,
         );
         let endings = or_note(
@@ -259,7 +259,10 @@ impl Details {
 
         if let Some(ids) = self.pending_deletes(stack) {
             let ids: Vec<String> = ids.iter().cloned().collect();
-            remarks.push(format!("{key} still has old resources to delete: {}", abridged(&ids, NAMED, ", ")));
+            remarks.push(format!(
+                "{key} still has old resources to delete: {}; its next deploy tries again",
+                abridged(&ids, NAMED, ", ")
+            ));
         }
 
         // A run may have given the stack values that it has yet to publish.
@@ -281,9 +284,12 @@ impl Details {
             let waits = if importers.is_empty() {
                 "is no longer imported, so the next deploy removes it".to_owned()
             } else {
-                format!("waits for {}", importers.join(", "))
+                format!("is kept until you remove its import from {}", importers.join(", "))
             };
-            remarks.push(format!("the retired export `{}` of {key} {waits}", export.export));
+            remarks.push(format!(
+                "the export `{}` of {key}, which was removed from the app, {waits}",
+                export.export
+            ));
         }
         remarks
     }
@@ -292,7 +298,10 @@ impl Details {
 /// A list is of use without any one of the details, so a failure to read it only gives a note.
 pub fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
     read.unwrap_or_else(|error| {
-        terminal.note(&format!("{what} are not shown: {}", error.message));
+        terminal.note(&format!(
+            "{what} are not shown, because cdkdctl could not check for them: {}",
+            error.message
+        ));
         T::default()
     })
 }

@@ -25,7 +25,7 @@ const LISTED: usize = 5;
 pub struct Restore {
     /// The name or the construct path of the stack
     pub stack: String,
-    /// Restores nothing, and accepts the current state record, or its deletion, as intended
+    /// Restores nothing, and confirms that the stack's state file was changed or deleted on purpose
     #[arg(long)]
     accept: bool,
     /// Skips the confirmation prompt
@@ -57,7 +57,7 @@ impl Restore {
         let key = &planned.key;
         if planned.records.is_empty() {
             let text = format!(
-                "The state record of {key} is already the last version that cdkd wrote, so there is nothing to restore."
+                "The state of {key} is already the last version that cdkd wrote, so there is nothing to restore."
             );
             terminal.print(&if config.json { format!("{response:#}") } else { text });
             return Ok(());
@@ -68,7 +68,7 @@ impl Restore {
         }
         let (question, done) = if self.accept {
             (
-                format!("Accept the present state of {key}?"),
+                format!("Accept the present state of {key} as it is, and restore nothing?"),
                 format!("The present state of {key} is accepted."),
             )
         } else {
@@ -100,7 +100,7 @@ async fn invoke(client: &Client, payload: &Value) -> Result<(Value, Restored)> {
             Code::InvalidInput,
             "this version of `cdkdctl` cannot read the response of the installed cdkd",
         )
-        .hint("use the `cdkdctl` of the installed version")
+        .hint("install the version of `cdkdctl` that matches the cdkd in your account")
     })?;
     Ok((response, restored))
 }

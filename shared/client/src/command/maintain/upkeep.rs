@@ -167,7 +167,7 @@ pub struct Drift {
     /// Reverts the drift, and deploys nothing else
     #[arg(long, conflicts_with_all = ["accept", "fail"])]
     revert: bool,
-    /// Records the drift in the state, so that the next deploy reverts it
+    /// Saves the live values in the stack's state, so that the next deploy changes them back to those of the app
     #[arg(long)]
     accept: bool,
     /// Fails if any resource has drifted
@@ -255,7 +255,7 @@ impl Drift {
                 ended => ended,
             };
             reverted.inspect_err(|_| {
-                terminal.announce("the drift is recorded in the state, so the next deploy reverts it");
+                terminal.announce("the revert did not finish, but the drift is recorded in the state, so the next deploy reverts it");
             })?;
         }
         Ok(())
@@ -267,7 +267,7 @@ pub struct CollectGarbage {
     /// Deletes only assets older than this, such as `30d` or `12h`
     #[arg(long, value_name = "AGE", default_value = "30d")]
     older_than: String,
-    /// Only reports; neither marks nor deletes assets
+    /// Only reports unused assets, and changes nothing
     #[arg(long)]
     dry_run: bool,
 }

@@ -61,7 +61,7 @@ impl Adopt {
             let texts = app.as_ref().map(|app| texts_of(app, &stacks, &client)).unwrap_or_default();
             let input = self.input(&client, &stacks, &all, texts);
             let question = format!(
-                "Take over {}? None of their resources changes, and only cdkd may deploy them afterwards.",
+                "Adopt {}? No resource changes. Afterwards, deploy only with `cdkdctl`, and no longer with `cdk deploy`.",
                 stacks.stacks.join(", ")
             );
             let confirmation = Confirmation { question: &question, is_agreed: self.yes };

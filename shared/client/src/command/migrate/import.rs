@@ -107,7 +107,8 @@ fn only_stack(request: &Request) -> Result<String> {
         stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
     }
     let error = || {
-        Error::of(Code::InvalidInput, "a mapping file applies to exactly one stack").hint("name that stack")
+        Error::of(Code::InvalidInput, "the file of `--resource-mapping` applies to exactly one stack")
+            .hint("name that stack, and no other, in the command")
     };
     <[String; 1]>::try_from(stacks)
         .map(|[stack]| stack.trim_start_matches('/').to_owned())
@@ -119,7 +120,7 @@ fn listed_ids<'m>(
     mapping: &'m Value,
     types: &BTreeMap<String, String>,
 ) -> std::result::Result<Vec<(&'m String, String)>, String> {
-    const FORM: &str = r#"it must have the form {"LogicalId": {"BucketName": "files"}}"#;
+    const FORM: &str = r#"the mapping file must have the form {"LogicalId": {"BucketName": "files"}}"#;
 
     let mut ids = Vec::new();
     for (logical_id, parts) in mapping.as_object().ok_or(FORM)? {
@@ -148,8 +149,10 @@ async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<S
     for plan in planned.shown() {
         for resource in plan.resources.iter().filter(|resource| resource.is(Operation::Create)) {
             let name = format!("{}:{}", plan.stack, resource.id);
-            let id = terminal
-                .ask(&format!("The id of {name} ({}), or leave empty to create it: ", resource.type_name))?;
+            let id = terminal.ask(&format!(
+                "The physical id of {name} ({}), or leave empty to create it: ",
+                resource.type_name
+            ))?;
             ids.extend((!id.is_empty()).then(|| (name, json!(id))));
         }
     }

@@ -42,14 +42,14 @@ pub struct Release {
     /// Releases the stacks even if other cdkd stacks import from them. Those stacks then import from CloudFormation
     #[arg(long, conflicts_with = "resources")]
     alone: bool,
-    /// Accepts that this custom resource gets a second `Create` request, or that the servers of this resource get different user
-    /// data
+    /// Accepts a side effect of the release on this resource: a custom resource gets a second `Create` request, and EC2
+    /// instances get new user data, which may replace them
     #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "resources")]
     recreate: Vec<String>,
     /// Shows only what would change
     #[arg(long)]
     dry_run: bool,
-    /// The plan id that `--dry-run` printed. Needed if the installation requires a saved plan for these stacks
+    /// The plan id that `--dry-run` printed. Needed for stacks that are listed in the installation's `SavedPlanStacks`
     #[arg(long, value_name = "ID", conflicts_with = "resources")]
     plan: Option<String>,
     /// Skips the confirmation prompt
@@ -65,7 +65,7 @@ impl Release {
         if config.print && self.resources.is_empty() {
             let message = "`--print` does not work with `release`, which needs too many commands";
             return Err(Error::of(Code::InvalidInput, message)
-                .hint("`--dry-run` shows what it would do, and docs/guides/release.md describes its steps"));
+                .hint("use `--dry-run` to see what the release would do"));
         }
         let client = connect(config, terminal).await?;
         let deployed = deployed::Deployed { client: &client, config, terminal };
@@ -138,7 +138,9 @@ impl Release {
         for (key, planned) in &planned_records {
             let now = client.records(key).await?;
             if !now.is_empty() && now != *planned {
-                let message = format!("{key} was deployed while CloudFormation was importing its resources");
+                let message = format!(
+                    "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
+                );
                 return Err(Error::of(Code::CannotRelease, message).hint("run the same command again"));
             }
         }
@@ -179,7 +181,8 @@ impl Release {
         let found = Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record }.runs();
         if found.len() > 1 && self.plan.is_some() {
             let message = "`--plan` works in one region at a time, and these stacks are in several regions";
-            return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
+            return Err(Error::of(Code::AmbiguousStack, message)
+                .hint("add `--region`, and run the command once for each region"));
         }
 
         let mut runs = Vec::new();
@@ -196,7 +199,7 @@ impl Release {
 
     /// Refuses a run that needs the saved plan with this id, unless somebody is there to confirm it.
     fn check_saved_plan(&self, run: &StartDestroy, id: &str, terminal: &Terminal) -> Result<()> {
-        let message = format!("this installation changes {} only by a saved plan", run.stacks.join(", "));
+        let message = saved_plans::rule_in_words(&run.stacks);
         if self.dry_run {
             terminal.print(&format!("{message}: add `--plan {id}` to the command"));
         } else if !saved_plans::can_be_confirmed(self.yes, terminal) {
@@ -236,7 +239,7 @@ impl Release {
                     other.name()
                 );
                 return Err(Error::of(Code::InvalidInput, message)
-                    .hint("name both, or give one of them another id first"));
+                    .hint("release both, with one `--resource` for each; or first change the logical id of one of them, and deploy"));
             }
         }
         // A physical id may have slashes too.
@@ -253,13 +256,16 @@ impl Release {
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
-        let question = format!("Forget {}?", self.resources.join(", "));
+        let question = format!("Leave {} in AWS, no longer managed by cdkd?", self.resources.join(", "));
         let confirmation = Confirmation { question: &question, is_agreed: self.yes };
         let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
         ran.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
             if error.is(Code::StackHasActiveImportsError) {
-                error.hint("remove the `Fn::ImportValue` from these stacks and deploy them, or destroy them; then run this again")
+                error.hint(
+                    "remove the `Fn::ImportValue` from the importing stacks and deploy them, or destroy \
+                    them; then run this again",
+                )
             } else {
                 error
             }
@@ -274,7 +280,10 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
         match client.rehearse_import(plan).await {
             // Somebody who may only read can still see the rest.
             Err(error) if error.is(Code::AccessDenied) => {
-                terminal.warn(&format!("CloudFormation has not checked {}: {}", plan.key, error.message));
+                terminal.warn(&format!(
+                    "this dry run could not ask CloudFormation whether it can import {}, so the real release may still fail: {}",
+                    plan.key, error.message
+                ));
             }
             checked => obstacles.extend(checked.err()),
         }
@@ -347,13 +356,13 @@ fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Resul
         format!("these stacks import from the stacks that you are releasing: {}", others.join(", "));
     if alone {
         terminal.announce(&format!(
-            "{message}. CloudFormation does not protect the exports that they import until you deploy them with \
-             `imports: true` for their proxy stacks."
+            "{message}. CloudFormation will not know of these imports, so it does not protect the exports. To protect them, \
+             deploy each importing stack with `stack.addMetadata('cdkd:proxy-stack', {{ imports: true }})`."
         ));
         return Ok(());
     }
     let hint = format!(
-        "release them together: add {}; or let them import from CloudFormation: add `--alone`",
+        "release them together: add {} to the command; or add `--alone` to leave them with cdkd, importing from CloudFormation",
         others.join(" ")
     );
     Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message)
@@ -376,9 +385,12 @@ async fn refuse_producers(
             Err(error) if error.is(Code::StackNotFound) => {}
             Err(error) => return Err(error),
             Ok(_) => {
-                let message = format!("the stacks import from {need}, which would stay with cdkd");
+                let message = format!(
+                    "the stacks that you are releasing import from {need}, which would stay with cdkd, so CloudFormation \
+                     would not find its exports"
+                );
                 let hint = if all.iter().any(|key| key.region == need.region) {
-                    format!("release them together: add {}", need.stack)
+                    format!("release them together: add {} to the command", need.stack)
                 } else {
                     format!("release it first: {}", NextCommand::release([need]))
                 };

@@ -74,7 +74,7 @@ impl Ended {
                     Code::InvalidInput,
                     "this version of `cdkdctl` cannot read the plan of the installed cdkd",
                 )
-                .hint("use the `cdkdctl` of the installed version")
+                .hint("install the version of `cdkdctl` that matches the cdkd in your account")
             })
         });
         Self {
@@ -182,7 +182,10 @@ async fn follow_as(
 ) -> Result<Ended> {
     let name = execution_name(execution);
     let folder = folder_of(execution);
-    terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
+    terminal.detail(&format!(
+        "the execution is {execution}, and its files are under {folder}/ in the bucket cdkd-runs-{}-{}",
+        client.account, client.region
+    ));
     let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
     let heading = Some(format!("run {}{kind}", show::short(name)));
     let mut work = RunView { heading, constructs: names, ..RunView::default() };

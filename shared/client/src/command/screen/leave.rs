@@ -75,7 +75,11 @@ async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bo
     };
 
     stop.await.unwrap_or_else(|error: Error| {
-        terminal.announce(&format!("warning: the run may still be queued: {}", error.message));
+        terminal.announce(&format!(
+            "warning: the run may still be queued, and start later: {}; to remove it, run {}",
+            error.message,
+            NextCommand::cancel(execution)
+        ));
         false
     })
 }

@@ -358,7 +358,9 @@ impl Terminal {
 
     /// Asks a question, and returns the response.
     pub fn ask(&self, question: &str) -> Result<String> {
-        let failed = |error: io::Error| Error::of(Code::FileUnusable, format!("the terminal: {error}"));
+        let failed = |error: io::Error| {
+            Error::of(Code::FileUnusable, format!("could not ask a question on the terminal: {error}"))
+        };
         self.clear();
         write!(io::stderr(), "{}", self.progress.render(question)).map_err(failed)?;
         io::stderr().flush().map_err(failed)?;
@@ -373,7 +375,10 @@ impl Terminal {
     /// Fails with `NotConfirmed` if there is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
         if !io::stdin().is_terminal() {
-            let error = Error::of(Code::NotConfirmed, "there is no terminal to prompt on");
+            let error = Error::of(
+                Code::NotConfirmed,
+                "this command needs a confirmation, but there is no terminal to prompt on",
+            );
             return Err(error.hint("add `--yes`"));
         }
         let is_confirmed = is_yes(&self.ask(&format!("{question} [y/N] "))?);

@@ -68,7 +68,7 @@ impl Functions {
             Self::InRepository { url, revision, folder } => (url, revision, folder),
         };
         if !may_build(&format!(
-            "Fetch the revision {revision:.12} of cdkd, and build its functions? That takes a few minutes."
+            "Fetch the revision {revision:.12} of cdkd, and build its Lambda functions? That takes a few minutes."
         ))? {
             return Ok(None);
         }
@@ -79,8 +79,8 @@ impl Functions {
 }
 
 pub fn not_built(why: &str) -> Error {
-    Error::of(Code::FileUnusable, format!("the functions of cdkd are not built: {why}")).hint(
-        "building them needs git, Rust and Python 3; the release archives of cdkd contain them prebuilt",
+    Error::of(Code::FileUnusable, format!("cdkd cannot be installed, because its Lambda functions are not built: {why}")).hint(
+        "use `cdkdctl` from a release archive of cdkd, which has them prebuilt; building them needs git, Rust and Python 3",
     )
 }
 

@@ -23,7 +23,7 @@ use crate::set_up::find_package::{Functions, not_built};
 pub struct Install {
     /// The folder that `cargo xtask package` wrote; defaults to the package that comes with cdkdctl
     package: Option<PathBuf>,
-    /// A parameter of the installation, as described in `infra/template.yaml`
+    /// A value for a parameter of cdkd's own CloudFormation stack, such as `ExecPolicies`
     #[arg(long = "parameter", short, value_name = "NAME=VALUE", value_parser = assignment)]
     parameters: Vec<(String, String)>,
     /// An account that may plan and deploy in this account. Replaces the current list of trusted accounts
@@ -38,7 +38,7 @@ pub struct Install {
     /// Keeps assets in the bucket and repository created by `cdk bootstrap`
     #[arg(long)]
     no_assets: bool,
-    /// Upgrades even while runs are in progress, which may make them fail
+    /// Upgrades even while deploys or other runs are in progress, which may make them fail
     #[arg(long)]
     now: bool,
     /// Skips the confirmation prompt
@@ -157,14 +157,15 @@ async fn carry_asset_storage(
         Ok(names) => {
             let names = Vec::from_iter(names).join(",");
             terminal.announce(&format!(
-                "Deployed stacks use assets in custom buckets or repositories, so the upgrade sets {PARAMETER}={names}. \
-                 `--parameter {PARAMETER}=…` chooses other names, or none."
+                "Deployed stacks use assets in custom buckets or repositories, so the upgrade sets {PARAMETER}={names}, which \
+                 lets cdkd keep publishing there. Nothing has to be done; `--parameter {PARAMETER}=…` overrides it."
             ));
             parameters.insert(PARAMETER.to_owned(), names);
         }
         // An upgrade may be what repairs the installation.
         Err(error) => terminal.announce(&format!(
-            "The deployed stacks could not be searched for custom asset storage, so {PARAMETER} stays empty: {error}"
+            "The deployed stacks could not be searched for custom asset storage, so {PARAMETER} stays empty: {error}. If your \
+             apps publish assets to their own buckets or repositories, name those with `--parameter {PARAMETER}=…`."
         )),
     }
 }
@@ -195,9 +196,9 @@ async fn warn_of_stacks_left_behind(
     if !left.is_empty() {
         let names: Vec<String> = left.iter().map(ToString::to_string).collect();
         terminal.announce(&format!(
-            "warning: `{bucket}` has no state records of {} under `{prefix}/`. These stacks keep running, but cdkd no \
-             longer manages them, and a deploy would create their resources a second time. Copy the state first; see \
-             docs/reference/storage.md.",
+            "warning: the new state location `s3://{bucket}/{prefix}/` has no state of {}. These stacks keep running, but \
+             cdkd no longer manages them, and a deploy would create their resources a second time. Copy the state there \
+             first; see docs/reference/storage.md.",
             abridged(&names, NAMED, ", ")
         ));
     }
@@ -250,8 +251,10 @@ async fn refuse_during_runs(client: &Client) -> Result<()> {
     if names.is_empty() {
         return Ok(());
     }
-    let message = format!("runs are in progress: {}", names.join(", "));
-    Err(Error::of(Code::RunsAtWork, message).hint("wait until they have ended, or add `--now`"))
+    let message =
+        format!("cdkd cannot be upgraded or removed while runs are in progress: {}", names.join(", "));
+    Err(Error::of(Code::RunsAtWork, message)
+        .hint("wait until they have ended, or add `--now`, which may make them fail"))
 }
 
 #[derive(Args)]
@@ -262,7 +265,7 @@ pub struct Uninstall {
     /// Skips the confirmation prompt
     #[arg(long, short)]
     yes: bool,
-    /// Removes cdkd even while runs are in progress, which makes them fail
+    /// Removes cdkd even while deploys or other runs are in progress, which makes them fail
     #[arg(long)]
     now: bool,
 }
@@ -302,7 +305,7 @@ impl Uninstall {
             if !stacks.is_empty() && !self.everything {
                 let names: Vec<String> = stacks.iter().map(|stack| stack.key.to_string()).collect();
                 terminal.note(&format!(
-                    "These stacks keep running, and their state is kept, so that a later installation can take them over: {}",
+                    "These stacks keep running, and their state is kept, so that cdkd manages them again if you reinstall it: {}",
                     names.join(", ")
                 ));
             }
@@ -322,7 +325,8 @@ impl Uninstall {
         if self.everything && has_storage {
             destroy_storage(&client, terminal).await?;
         } else if self.everything {
-            terminal.note("the state bucket does not exist, so cdkd cannot find its asset buckets and repositories, and does not delete them");
+            terminal.note("the state bucket does not exist, so cdkd cannot find its asset buckets and repositories, and does \
+                not delete them; delete them by hand if any are left");
         }
         client.uninstall(&|line| show_step(terminal, line)).await?;
         terminal.clear();

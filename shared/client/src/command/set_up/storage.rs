@@ -24,10 +24,10 @@ pub struct Bootstrap {
     /// The name of the repository for container images
     #[arg(long, value_name = "NAME")]
     container_repo: Option<String>,
-    /// Also applies the settings to existing storage
+    /// Also applies cdkd's settings, such as encryption and immutable image tags, to a bucket or repository that already exists
     #[arg(long, short)]
     force: bool,
-    /// Creates no storage, and silences the notice about `cdk gc` for the region
+    /// Keeps the region's assets in the storage of `cdk bootstrap`, and turns off the notice that `cdk gc` could delete them
     #[arg(long, conflicts_with_all = ["asset_bucket", "container_repo", "destroy"])]
     no_assets: bool,
     /// Deletes the storage of the region, unless a stack uses it
@@ -47,7 +47,11 @@ impl Bootstrap {
         });
         payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
         let asks = self.destroy && !self.yes && !config.print;
-        if asks && !terminal.confirm("Delete the asset storage of the region?")? {
+        if asks
+            && !terminal.confirm(
+                "Delete the asset storage of the region (cdkd's bucket and image repository), with all assets in it?",
+            )?
+        {
             return Ok(());
         }
         invoke(&payload, config, terminal).await.map(drop)

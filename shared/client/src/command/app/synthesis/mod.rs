@@ -189,8 +189,8 @@ fn describe(time: Duration, command: &str) -> String {
         return took;
     }
     format!(
-        "{took}. `ts-node` is slow to check types. Install `tsx` and TypeScript 7, and set `app` in `cdk.json` to \
-         `npx tsc --noEmit && npx tsx FILE`"
+        "{took}. `ts-node` is slow to check types. To speed it up, install `tsx` and TypeScript 7, and set `app` in \
+         `cdk.json` to `npx tsc --noEmit && npx tsx FILE`, where FILE is the app's entry point"
     )
 }
 

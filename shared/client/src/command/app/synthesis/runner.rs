@@ -93,7 +93,11 @@ impl Runner<'_> {
 
     fn run_directly(&self, recording: &Recording, command: &CliCommand) -> Option<Result<()>> {
         let run = |line: &str| {
-            Some(relay::run_other(self.shell(line, recording)?, command.relayed(), "the app failed"))
+            Some(relay::run_other(
+                self.shell(line, recording)?,
+                command.relayed(),
+                "the app failed to synthesize",
+            ))
         };
 
         let line = self.app.command()?;

@@ -24,10 +24,12 @@ fn docker() -> Command {
 /// Runs a command of `docker` to its end, and returns what it has printed.
 fn output(command: &mut Command, code: Code, doing: &str) -> Result<String> {
     let output = command.stderr(Stdio::inherit()).output();
-    let output =
-        output.map_err(|error| not_started(command, &error).hint("install Docker, or set `CDK_DOCKER`"))?;
+    let output = output.map_err(|error| {
+        not_started(command, &error).hint("install Docker, or set `CDK_DOCKER` to a compatible program")
+    })?;
     if !output.status.success() {
-        return Err(Error::of(code, format!("could not {doing}: {}", output.status)));
+        return Err(Error::of(code, format!("Docker could not {doing}: {}", output.status))
+            .hint("fix the error in its output above, and run the command again"));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -90,7 +92,7 @@ impl Container {
                 format!(
                     "the secret `{name}` cannot be passed to the container, because `docker` itself reads a variable of that name"
                 ),
-            ));
+            ).hint("give the variable another name in the app"));
         }
         let container = Self(format!("cdkd-local-{}", uuid::Uuid::new_v4()));
         let mut create = docker();

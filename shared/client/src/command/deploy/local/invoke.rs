@@ -46,8 +46,9 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     let mut environment = target.environment(variables).await?;
     let limit = Duration::from_secs(seconds);
     let served = serve(event, target.function_arn(), limit);
-    let (address, progress) =
-        served.map_err(|error| Error::of(Code::InternalError, format!("the Runtime API: {error}")))?;
+    let (address, progress) = served.map_err(|error| {
+        Error::of(Code::InternalError, format!("could not start the local Lambda Runtime API: {error}"))
+    })?;
     environment.open.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
     let image = match &package {
         Package::Image { image, .. } => prepare(target, image)?,
@@ -74,7 +75,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         Package::Files { runtime, handler, code, layers, missing_layers } => {
             for layer in missing_layers {
                 target.terminal.announce(&format!(
-                    "the layer {layer} is left out, because its code was not found in the assembly"
+                    "the layer {layer} is left out, because its code is not an asset of the app; the function runs without it"
                 ));
             }
             // An ES module finds packages only in the folders above it: first those of the layers, then those of the app, which
@@ -170,7 +171,11 @@ fn program(target: &Target<'_>, runtime: &Runtime, folders: &Folders) -> Result<
             let programs = [&folders.task, &folders.opt].map(|folder| folder.join("bootstrap"));
             let found = programs.into_iter().find(|program| program.is_file());
             found.map(Command::new).ok_or_else(|| {
-                Error::of(Code::InvalidAssembly, "neither the code nor a layer has the program `bootstrap`")
+                Error::of(
+                    Code::InvalidAssembly,
+                    "the function has a custom runtime, but neither its code nor a layer has the program `bootstrap`",
+                )
+                .hint("put an executable file named `bootstrap` into the root of the function's code")
             })
         }
     }

@@ -25,7 +25,7 @@ use crate::screen::terminal::Terminal;
 pub struct Local {
     #[command(subcommand)]
     action: Action,
-    /// Uses the deployed values, and reads secrets. Without this, the command makes no calls to AWS
+    /// Resolves references and secrets from the deployed stack. Without this, the command makes no calls to AWS
     #[arg(long, global = true)]
     from_state: bool,
 }
@@ -63,8 +63,9 @@ impl Local {
         if config.print {
             return Err(Error::of(
                 Code::InvalidInput,
-                "`local` has no equivalent commands of the AWS CLI to print",
-            ));
+                "`--print` does not work with `local`, which has no equivalent AWS CLI commands",
+            )
+            .hint("leave out `--print`"));
         }
         // The standard output belongs to the code that runs.
         let terminal = &terminal.keeping_results_apart();
@@ -99,8 +100,9 @@ fn variables(target: &Target<'_>, container: Option<&str>) -> Result<Vec<Variabl
     if container.is_some() {
         return Err(Error::of(
             Code::InvalidInput,
-            "`--container` is for a task, but the target is a function",
-        ));
+            "`--container` is for an ECS task definition, but the target is a Lambda function",
+        )
+        .hint("leave out `--container`"));
     }
     Ok(Function::environment(&values.properties, &target.function_name()))
 }

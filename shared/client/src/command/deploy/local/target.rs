@@ -91,7 +91,8 @@ impl<'t> Target<'t> {
             return Err(Error::of(
                 Code::InvalidInput,
                 "`local` needs the assembly as a folder, and not as a zip",
-            ));
+            )
+            .hint("unzip the cloud assembly, and pass that folder"));
         }
         if let Some(source) = &app.source {
             terminal.note(&format!("synthesizing {}", source.display()));
@@ -109,7 +110,9 @@ impl<'t> Target<'t> {
         }
         if target.values().is_switched_off() {
             let name = &target.resource.name;
-            terminal.announce(&format!("the condition of `{name}` is false, so a deploy does not create it"));
+            terminal.announce(&format!(
+                "the condition of `{name}` is false, so a deploy does not create it; it still runs locally"
+            ));
         }
         Ok(target)
     }
@@ -140,12 +143,15 @@ impl<'t> Target<'t> {
         };
         if self.state().is_none() {
             let name = &self.resource.name;
-            self.terminal.announce(&format!("`{name}` is not deployed yet, so it has no deployed values"));
+            self.terminal.announce(&format!(
+                "`{name}` is not deployed yet, so it has no deployed values; deploy its stack to get them"
+            ));
         }
         let edited = self.values().edited_variables(&earlier);
         if !edited.is_empty() {
             self.terminal.announce(&format!(
-                "these variables may have changed in the app since the last deploy, but get their deployed values: {}",
+                "these environment variables may have changed in the app since the last deploy, but get their deployed values \
+                 until you deploy again: {}",
                 edited.join(", ")
             ));
         }
@@ -239,7 +245,10 @@ impl<'t> Target<'t> {
                                 let of_variable = |error: Error| {
                                     Error::new(
                                         &error.code,
-                                        format!("`{name}` cannot be set: {}", error.message),
+                                        format!(
+                                            "could not read the secret for the environment variable `{name}`: {}",
+                                            error.message
+                                        ),
                                     )
                                 };
                                 value.push_str(&read.map_err(of_variable)?);
@@ -247,8 +256,8 @@ impl<'t> Target<'t> {
                             Piece::Unknown(_) => {
                                 return Err(Error::of(
                                     Code::InvalidState,
-                                    format!("`{name}` has no value in the stack's state"),
-                                ));
+                                    format!("the deployed stack has no value for the environment variable `{name}`"),
+                                ).hint("deploy the stack, and run this command again"));
                             }
                         }
                     }
@@ -259,12 +268,12 @@ impl<'t> Target<'t> {
         }
         if !unresolved.is_empty() {
             let why = if self.deployed.is_some() {
-                "they are not deployed yet"
+                "they refer to something that is not deployed yet"
             } else {
-                "they need `--from-state`"
+                "their values are only known in AWS (add `--from-state` to read them)"
             };
             self.terminal.announce(&format!(
-                "these variables get no value from the stack, because {why}: {}",
+                "these environment variables get no value from the stack, because {why}: {}",
                 unresolved.join(", ")
             ));
         }

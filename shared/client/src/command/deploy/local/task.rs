@@ -32,7 +32,11 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
         if TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
             .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
         {
-            return Err(Error::of(Code::InvalidInput, format!("the port {port} of this machine is in use")));
+            return Err(Error::of(
+                Code::InvalidInput,
+                format!("the task needs port {port}, which is in use on this machine"),
+            )
+            .hint("stop the program that listens on that port"));
         }
     }
     let mut prepared = Vec::new();
@@ -118,8 +122,12 @@ impl Member<'_> {
     fn meets(&mut self, condition: Condition) -> Result<bool> {
         let Some((process, since)) = &mut self.process else { return Ok(false) };
         let local::Container { name, health_check, .. } = self.definition;
-        let failed =
-            |why: &str| Err(Error::of(Code::InvalidInput, format!("the task cannot start: `{name}` {why}")));
+        let failed = |why: &str| {
+            let message =
+                format!("the task cannot start: `{name}` {why}, and another container depends on it");
+            Err(Error::of(Code::InvalidInput, message)
+                .hint(format!("look for the cause in the output of the container `{name}` above")))
+        };
         match (condition, process.status(), health_check) {
             (Condition::Start, ended, _) => Ok(ended.is_some() || self.container.has_started()),
             (Condition::Success, Some(status), _) if !status.success() => {

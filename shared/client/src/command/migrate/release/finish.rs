@@ -47,13 +47,15 @@ pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Termin
     let names = names.join(", ");
     if let Some(error) = first_error {
         terminal.warn(&format!(
-            "CloudFormation denies all updates of {names} until you run the same command again and it finishes their release"
+            "the release of {names} is not finished, and `cdk deploy` cannot update them yet; fix the error below, and \
+             run the same command again"
         ));
         return Err(error);
     }
 
     let message = format!(
-        "CloudFormation has the resources of {names}, but cannot finish these stacks, because they import from each other in a cycle"
+        "CloudFormation has imported the resources of {names}, but cannot apply their templates, because they import \
+         from each other in a cycle"
     );
     Err(Error::of(Code::CannotRelease, message)
         .hint("remove one of the imports from the app, and run `cdk deploy`"))

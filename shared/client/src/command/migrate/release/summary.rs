@@ -57,7 +57,7 @@ impl<'p> Summary<'p> {
         }
         for added in AddedStatements::from_template(&deployed.template) {
             changed.push(format!(
-                "~ {}  the update removes the statements that AWS has added to its policy, and the release puts them back",
+                "~ {}  briefly loses the policy statements that AWS has added; the release puts them back",
                 added.repository
             ));
         }
@@ -66,9 +66,9 @@ impl<'p> Summary<'p> {
         let (kept, reset): (Vec<_>, Vec<_>) =
             effects.live_settings.iter().partition(|setting| setting.is_kept);
         for (heading, settings) in [
-            ("It resets these live settings to the app", reset),
+            ("It resets these live settings to the values in the app", reset),
             (
-                "It keeps these live settings, but the next `cdk deploy` resets them unless the app has them",
+                "It keeps these live settings, but the next `cdk deploy` resets them unless you add them to the app",
                 kept,
             ),
         ] {
@@ -78,7 +78,7 @@ impl<'p> Summary<'p> {
             );
         }
         add(
-            "These cannot be read, so the import may undo changes that were made by hand",
+            "The live settings of these cannot be read, so the import may undo changes that were made by hand",
             effects.unread.iter().map(|logical_id| format!("? {logical_id}")).collect(),
         );
         if plan.imported.iter().any(|resource| import_may_write(&resource.type_name.as_str().into())) {
@@ -94,12 +94,12 @@ impl<'p> Summary<'p> {
         for (id, type_name) in &self.plan.anew {
             let risky = self.risky.iter().find(|resource| resource.logical_id == *id);
             let effect = if risky.is_some() {
-                "its handler runs again, and may return different values  ! may lose data"
+                "gets a second `Create` request, and may return different values  ! may lose data"
             } else if is_expanded(type_name) {
                 // The new policy has the same name, and takes the place of the old one.
                 "replaces the old one without an interruption"
             } else if is_custom(type_name) {
-                "its handler runs again, which is known to do no harm"
+                "gets a second `Create` request, which is known to do no harm"
             } else {
                 "the old one stays in AWS"
             };
@@ -141,7 +141,7 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
         sentences.push(format!("The next `cdk deploy` resets {}.", reset_later.join(", ")));
     }
     if !unread.is_empty() {
-        sentences.push(format!("The import may undo changes by hand to {}.", unread.join(", ")));
+        sentences.push(format!("The import may undo manual changes to {}.", unread.join(", ")));
     }
     sentences.push(format!("Give {stacks} back to CloudFormation?"));
     sentences.join(" ")

@@ -49,7 +49,12 @@ pub async fn get_resource(
 
 /// Returns `None` if Cloud Control cannot read resources of this type.
 pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<Option<Value>> {
-    let not_read = |why: &str| Error::of(Code::NotRead, format!("`{identifier}` of type {type_name}: {why}"));
+    let not_read = |why: &str| {
+        Error::of(
+            Code::NotRead,
+            format!("could not read `{identifier}` of type {type_name} from Cloud Control: {why}"),
+        )
+    };
     match get_resource(client, type_name, identifier).await {
         Ok(found) => {
             let text = found["ResourceDescription"]["Properties"].as_str().unwrap_or_default();

@@ -49,13 +49,15 @@ impl Experiment {
 
     pub const fn about(self) -> &'static str {
         match self {
-            Self::Literals => "the assumption that CloudFormation lets an export in use become a literal",
+            Self::Literals => "checks that CloudFormation lets an export in use become a literal value",
             Self::Handover => "a custom resource is adopted, updated and released without a second create",
-            Self::Cancel => "a hanging deploy is cancelled during a slow update, and undone",
-            Self::Restore => "the state record of this sample is deleted and restored",
-            Self::Closed => "a closed security group stays closed through an undo",
-            Self::Deletes => "the assumption that a temporary stack gives a delete its options",
-            Self::Release => "a repository is released, and keeps a policy that the app does not have",
+            Self::Cancel => "a hanging deploy is cancelled during a slow update, and rolled back",
+            Self::Restore => "the state file of a sample stack is deleted and restored",
+            Self::Closed => "a security group without outbound access stays closed after a rollback",
+            Self::Deletes => "checks that a temporary CloudFormation stack can pass options to a delete",
+            Self::Release => {
+                "an ECR repository returns to CloudFormation, and keeps a policy that the app lacks"
+            }
         }
     }
 
@@ -118,7 +120,10 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
     template["Resources"]["Custom"]["Properties"]["Round"] = json!("2");
     bench.time("change", Box::pin(bench.deploy(&template))).await?;
     let updated = bench.model("Setting").await?["Value"].take();
-    expect(updated != adopted, "the update has not passed on the new value of the handler")?;
+    expect(
+        updated != adopted,
+        "after an update, the new value of the custom resource did not reach the resource that uses it",
+    )?;
 
     let plans = client.plan_release(key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
@@ -126,7 +131,10 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
     client.finish_release(key, &[]).await?;
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
-    expect(bench.model("Setting").await?["Value"] == updated, "the release has called the handler")
+    expect(
+        bench.model("Setting").await?["Value"] == updated,
+        "returning the stack to CloudFormation invoked its custom resource again, which it must not",
+    )
 }
 
 /// DynamoDB goes on with the new billing mode of the table, and refuses other changes meanwhile.
@@ -149,7 +157,10 @@ async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     cancelled.and(expect_error(outcome, Code::Cancelled))?;
 
     let after = cancelled_settings(bench).await?;
-    expect(after == before, &format!("after the cancel, AWS has {after} instead of {before}"))
+    expect(
+        after == before,
+        &format!("the cancelled deploy was not fully rolled back: AWS has {after} instead of {before}"),
+    )
 }
 
 /// Returns what AWS has for the properties that the cancelled deploy changes.
@@ -168,7 +179,10 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     let (s3, bucket, key) = bench.client.locate_record(&bench.key).await?;
     let versioning = s3.head_object().bucket(&bucket).key(&key).send().await;
     let has_versions = versioning.is_ok_and(|found| found.version_id().is_some_and(|id| id != "null"));
-    expect(has_versions, "the state bucket shows no versions, so a record could not be restored")?;
+    expect(
+        has_versions,
+        "the state bucket shows no object versions, so the deleted state of a stack could not be restored; check its versioning",
+    )?;
 
     let deleted = s3.delete_object().bucket(bucket).key(key).send().await;
     deleted.map_err(|error| Error::of(Code::AccessDenied, Failure::of(&error).message))?;
@@ -176,20 +190,31 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     let without_record = bench.deploy(template).await;
     let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });
     bench.client.invoke("cdkd-save-state", &request).await?;
-    expect(without_record.is_err(), "a stack without its record was deployed as a new one")?;
+    expect(
+        without_record.is_err(),
+        "a stack whose state file was deleted was deployed as a new stack, which cdkd should have refused",
+    )?;
     expect(
         bench.deploy(template).await?["outcome"] == "unchanged",
-        "the restored record differs from the app",
+        "after the state of the stack was restored, a deploy of the same app found changes",
     )
 }
 
 async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
     let before = bench.model("Closed").await?["SecurityGroupEgress"].take();
-    expect(!before.to_string().contains("0.0.0.0/0"), "a group with an outbound rule allows all traffic")?;
+    expect(
+        !before.to_string().contains("0.0.0.0/0"),
+        "a security group with one narrow outbound rule was created with all outbound traffic allowed",
+    )?;
 
     expect_error(bench.deploy(failing).await, Code::ProvisioningFailed)?;
     let after = bench.model("Closed").await?["SecurityGroupEgress"].take();
-    expect(after == before, &format!("the group has these outbound rules after the undo: {after}"))
+    expect(
+        after == before,
+        &format!(
+            "the rollback did not restore the outbound rules of the security group, which are now {after}"
+        ),
+    )
 }
 
 /// Athena deletes a group with a query only if it gets the option.

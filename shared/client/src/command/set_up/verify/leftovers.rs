@@ -39,7 +39,7 @@ impl Inventory {
                 Ok(_) => left.push(format!("{identifier} ({type_name})")),
                 Err(failure) if is_inconclusive(&failure) => {
                     left.push(format!(
-                        "perhaps {identifier} ({type_name}), which was not read: {}",
+                        "perhaps {identifier} ({type_name}), which could not be checked: {}",
                         failure.message
                     ));
                 }
@@ -49,7 +49,13 @@ impl Inventory {
                 left.extend(snapshots(client, identifier).await?);
             }
         }
-        expect(left.is_empty(), &format!("these still exist, and may cost money:\n  {}", left.join("\n  ")))
+        expect(
+            left.is_empty(),
+            &format!(
+                "the sample apps were destroyed, but these still exist, and may cost money; delete them by hand:\n  {}",
+                left.join("\n  ")
+            ),
+        )
     }
 }
 

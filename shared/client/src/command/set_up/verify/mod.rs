@@ -44,11 +44,13 @@ use crate::screen::terminal::Terminal;
 /// An estimate for the four runs of a scenario.
 const MINUTES_PER_SCENARIO: usize = 3;
 
-const OFFER_OF_SLOW: &str = "`--only slow` tries containers, a load balancer, CloudFront and a database, and says first what they cost.";
+const OFFER_OF_SLOW: &str = "`--only slow` tests containers, a load balancer, CloudFront and a database, and \
+    says first what they cost.";
 
 /// The prices are those of the load balancer, the instance with its storage, the task, three public addresses and two builds.
-const COST_OF_SLOW: &str = "The scenario `slow` costs more: about 0.08 USD per hour at the prices of us-east-1, and 0.05 USD for its builds. \
-    Expect it to take up to an hour. Its load balancer and its distribution show one line of text to everybody.";
+const COST_OF_SLOW: &str = "The scenario `slow` costs more: about 0.08 USD per hour at the prices of us-east-1, and 0.05 USD \
+    for its builds. Expect it to take up to an hour. Its load balancer and its CloudFront distribution are public, \
+    and serve one line of text.";
 
 #[derive(Args)]
 pub struct Verify {
@@ -85,8 +87,10 @@ impl Verify {
         let Some(installation) = client.installation().await? else {
             let message =
                 format!("cdkd is not installed in account {}, region {}", client.account, client.region);
-            return Err(Error::of(Code::NotInstalled, message)
-                .hint(format!("run {}, or set `AWS_REGION`", NextCommand::install())));
+            return Err(Error::of(Code::NotInstalled, message).hint(format!(
+                "run {}, or set `AWS_REGION` to the region where it is installed",
+                NextCommand::install()
+            )));
         };
         let samples = samples::find(terminal)?;
         self.check_names(&client, &scenarios).await?;
@@ -160,7 +164,11 @@ impl Verify {
 
     fn scenarios(&self, config: &Config) -> Result<Vec<&'static Scenario>> {
         if config.print {
-            return Err(Error::of(Code::InvalidInput, "`verify` has no equivalent commands to print"));
+            return Err(Error::of(
+                Code::InvalidInput,
+                "`--print` does not work with `verify`, which has no equivalent AWS CLI commands",
+            )
+            .hint("leave out `--print`"));
         }
         let names: Vec<_> = SCENARIOS
             .iter()
@@ -169,7 +177,7 @@ impl Verify {
             .collect();
         if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
             let error = Error::of(Code::InvalidInput, format!("there is no scenario `{unknown}`"));
-            return Err(error.hint(format!("there are {}", names.join(", "))));
+            return Err(error.hint(format!("choose from {}", names.join(", "))));
         }
         Ok(SCENARIOS.iter().filter(|scenario| self.is_wanted(scenario.name)).collect())
     }
@@ -186,8 +194,13 @@ impl Verify {
         }
         let destroy = NextCommand::destroy_named(names.iter().map(String::as_str), None);
         let names = names.join(" ");
-        Err(Error::of(Code::InvalidInput, format!("these stacks exist already: {names}"))
-            .hint(format!("choose another `--stack-prefix`, or run {destroy}")))
+        Err(Error::of(
+            Code::InvalidInput,
+            format!("`verify` would overwrite and destroy stacks that exist already: {names}"),
+        )
+        .hint(format!(
+            "choose another `--stack-prefix`; if an earlier `verify` left them behind, run {destroy}"
+        )))
     }
 
     /// Says what will be made and what it may cost.

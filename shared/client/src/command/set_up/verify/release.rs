@@ -27,7 +27,10 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
 
     let before = models(bench, &record).await?;
     let has_policy = before.values().any(|model| model.get("RepositoryPolicyText").is_some());
-    expect(has_policy, "Cloud Control does not show the policy of the repository")?;
+    expect(
+        has_policy,
+        "Cloud Control does not return the policy of the sample ECR repository, so the scenario cannot check it",
+    )?;
 
     let plans = client.plan_release(&key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
@@ -42,7 +45,10 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
         let differences = compare::differences(&before, &after);
         expect(
             differences.is_empty(),
-            &format!("the {step} has changed resources:\n{}", differences.join("\n")),
+            &format!(
+                "returning the stack to CloudFormation should change nothing, but the {step} has changed resources:\n{}",
+                differences.join("\n")
+            ),
         )?;
     }
     Ok(())

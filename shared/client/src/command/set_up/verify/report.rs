@@ -11,7 +11,8 @@ use super::timings::Timings;
 use crate::screen::show::person;
 
 /// Explains the figures in parentheses.
-const ABOUT_MODEL: &str = "Modelled seconds are the work of AWS in the slowest stack of a step, by the durations of cdkd's emulator.";
+const ABOUT_MODEL: &str = "Modelled seconds are cdkd's estimate of how long AWS itself needs for the slowest stack \
+    of a step, for comparison.";
 
 #[derive(Serialize)]
 pub struct Row {
@@ -65,14 +66,18 @@ impl Report {
     fn verdict(&self) -> &'static str {
         match self.rows.as_slice() {
             _ if self.was_interrupted => "The command was interrupted.",
-            [] => "No scenario has ended.",
+            [] => "No scenario has finished yet.",
             _ if self.has_passed() => "All scenarios have passed.",
             _ => "Not all scenarios have passed.",
         }
     }
 
     pub fn summary(&self, file: &Path) -> String {
-        format!("{} The report is in {}.", self.verdict(), file.display())
+        let mut summary = format!("{} The report is in {}.", self.verdict(), file.display());
+        if !self.was_interrupted && !self.has_passed() {
+            summary.push_str(" Retry a failed scenario with `--only NAME`. If it fails again, send the report to cdkd's maintainers.");
+        }
+        summary
     }
 
     pub fn json(&self) -> String {

@@ -17,7 +17,10 @@ pub async fn call(client: &Client, stack: &str, route: &str) -> Result<()> {
     let outputs = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?.outputs();
     for (output, stage) in APIS {
         let Some(api) = outputs.get(output).and_then(|api| api.as_str()) else {
-            return Err(Error::of(Code::Unexpected, format!("`{stack}` has no output `{output}`")));
+            return Err(Error::of(
+                Code::Unexpected,
+                format!("the sample stack `{stack}` was deployed, but has no output `{output}`"),
+            ));
         };
         let path = format!("{stage}/{route}");
 
@@ -28,7 +31,8 @@ pub async fn call(client: &Client, stack: &str, route: &str) -> Result<()> {
                 break;
             }
             if began.elapsed() > PROPAGATION {
-                let message = format!("the API `{api}` does not serve `{path}`: {response}");
+                let message =
+                    format!("after the deploy, the sample API `{api}` does not serve `{path}`: {response}");
                 return Err(Error::of(Code::Unexpected, message));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;

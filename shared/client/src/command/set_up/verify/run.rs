@@ -87,7 +87,10 @@ impl ScenarioRun<'_> {
         }
         Err(Error::of(
             Code::Unexpected,
-            format!("direct calls create other resources:\n{}", different.join("\n")),
+            format!(
+                "resources that cdkd created with direct service calls differ from those created through Cloud Control:\n{}",
+                different.join("\n")
+            ),
         ))
     }
 
@@ -100,7 +103,10 @@ impl ScenarioRun<'_> {
             }
             self.clean_up().await?;
         }
-        Err(Error::of(Code::Unexpected, "every run finished before it could be stopped"))
+        Err(Error::of(
+            Code::Unexpected,
+            "the scenario could not test a stopped deploy, because every deploy finished before it could be stopped",
+        ))
     }
 
     /// Starts a deploy, and stops it while it creates resources. Returns false if it has ended by itself.
@@ -193,7 +199,9 @@ impl ScenarioRun<'_> {
         }
         Err(Error::of(
             Code::Unexpected,
-            format!("the outcome of the step `{step}` is {outcome}, not `{expected}`"),
+            format!(
+                "the step `{step}` of the scenario ended as {outcome}, but should have ended as `{expected}`"
+            ),
         ))
     }
 
@@ -216,7 +224,7 @@ impl ScenarioRun<'_> {
             if self.scenario.course == Course::InOrder && began.elapsed() > LONGEST_IN_ORDER {
                 return Error::of(
                     Code::Unexpected,
-                    "the deploy does not end, so its stacks may wait for each other",
+                    "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -239,7 +247,7 @@ impl ScenarioRun<'_> {
             other => other.map(drop).map_err(|error| {
                 let stacks = self.scenario.stacks(self.prefix);
                 let destroy = NextCommand::destroy_named(stacks.iter().map(String::as_str), None);
-                error.hint(format!("resolve the cause, and run {destroy}"))
+                error.hint(format!("the sample stacks may still exist; fix the cause, and run {destroy}"))
             }),
         }
     }

@@ -24,9 +24,11 @@ pub fn find(terminal: &Terminal) -> Result<PathBuf> {
         terminal.note("packing the sample apps of the checkout");
         return pack(&checkout);
     }
-    Err(Error::of(Code::FileUnusable, format!("the package {} has no sample apps", package.display())).hint(
-        "the release archives and npm packages of cdkd contain them; or run the command in a checkout of cdkd",
-    ))
+    Err(Error::of(
+        Code::FileUnusable,
+        format!("`verify` needs sample apps, but the package {} has no sample apps", package.display()),
+    )
+    .hint("use `cdkdctl` from a release archive or an npm package of cdkd, which contain them"))
 }
 
 /// Returns the checkout in which this program was built, or else the one in which it runs.
@@ -44,5 +46,6 @@ fn pack(checkout: &Path) -> Result<PathBuf> {
         Ok(status) => format!("`cargo xtask package` has ended with {status}"),
         Err(error) => format!("`cargo` did not start: {error}"),
     };
-    Err(Error::of(Code::FileUnusable, format!("the sample apps are not packed: {why}")))
+    Err(Error::of(Code::FileUnusable, format!("could not build the sample apps for `verify`: {why}"))
+        .hint("use `cdkdctl` from a release archive of cdkd, which has them prebuilt"))
 }

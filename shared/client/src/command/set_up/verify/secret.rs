@@ -21,7 +21,9 @@ pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()
     let physical_id = |construct: &str| {
         let mut resources = record.resource_states();
         let found = resources.find(|(logical_id, _)| is_of_construct(logical_id, construct));
-        let missing = || unexpected(format!("`{stack}` has no resource `{construct}`"));
+        let missing = || {
+            unexpected(format!("the sample stack `{stack}` was deployed, but has no resource `{construct}`"))
+        };
         found.map(|(_, state)| state.id().as_str()).ok_or_else(missing)
     };
     let reference = Secret::own(format!("{{{{resolve:secretsmanager:{}}}}}", physical_id("Password")?));
@@ -30,13 +32,18 @@ pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()
     // The search proves nothing unless cdkd has had the secret.
     let function = compare::read(client, FUNCTION, physical_id("Reader")?).await?.unwrap_or_default();
     if function["Environment"]["Variables"]["PASSWORD"] != plaintext {
-        return Err(unexpected("the function did not receive the secret".to_owned()));
+        return Err(unexpected(
+            "the sample Lambda function did not receive the secret in its environment".to_owned(),
+        ));
     }
     let places = client.places_with(&plaintext, (began - CLOCK_SKEW).as_secs()).await?;
     if places.is_empty() {
         return Ok(());
     }
-    Err(unexpected(format!("the secret is stored in:\n  {}", places.join("\n  "))))
+    Err(unexpected(format!(
+        "the sample secret must never be stored in plain text, but it is stored in:\n  {}",
+        places.join("\n  ")
+    )))
 }
 
 /// CDK ends a logical id with a hash of eight digits.

@@ -34,8 +34,13 @@ pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
 pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
     match outcome {
         Err(error) if error.is(code) => Ok(()),
-        other => other
-            .and(expect(false, &format!("a run succeeded, but should have failed with `{}`", code.name()))),
+        other => other.and(expect(
+            false,
+            &format!(
+                "a deploy or destroy of the scenario succeeded, but should have failed with `{}`",
+                code.name()
+            ),
+        )),
     }
 }
 
@@ -90,7 +95,10 @@ impl Workbench<'_> {
     pub async fn model(&self, logical_id: &str) -> Result<Value> {
         let state = self.client.record(&self.key).await?.resource(logical_id);
         let state = state.ok_or_else(|| {
-            Error::of(Code::Unexpected, format!("`{logical_id}` is not in the stack's state"))
+            Error::of(
+                Code::Unexpected,
+                format!("the sample stack was deployed, but has no resource `{logical_id}`"),
+            )
         })?;
         Ok(compare::read(self.client, state.type_name(), state.id()).await?.unwrap_or_default())
     }
@@ -127,7 +135,11 @@ impl Workbench<'_> {
     async fn wait_for(&self, name: &str, wanted: &str) -> Result<()> {
         match self.driver(name).wait().await.map_err(failed)? {
             status if status == wanted => Ok(()),
-            status => Err(Error::of(Code::CloudFormation, format!("the stack `{name}` is {status}"))),
+            status => Err(Error::of(
+                Code::CloudFormation,
+                format!("the sample CloudFormation stack `{name}` is {status} instead of {wanted}"),
+            )
+            .hint("the events of that stack in CloudFormation say why")),
         }
     }
 
