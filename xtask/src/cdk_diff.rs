@@ -64,15 +64,17 @@ fn plans_have_all_that_cdk_diff_names() {
     let diffs = synthesize_and_diff(&folder);
     assert_eq!(diffs.len(), 15);
     let deployed = stacks_in(&folder.join("deployed")).unwrap().remove(0);
-    let record = OfflineStack::of(&deployed).unwrap().sample_record().unwrap();
+    let record = OfflineStack::from_selected(&deployed).unwrap().sample_record().unwrap();
 
     let mut faults = Vec::new();
     for (edit, diff) in &diffs {
         let edited = stacks_in(&folder.join(edit)).unwrap().remove(0);
         let constructs = deployed.constructs.iter().chain(&edited.constructs);
         let paths = constructs.map(|(id, construct)| (id.clone(), construct.path.clone())).collect();
-        let plans =
-            OfflineStack::of(&edited).unwrap().dry_run(&edited.account, record.clone(), &paths).unwrap();
+        let plans = OfflineStack::from_selected(&edited)
+            .unwrap()
+            .dry_run(&edited.account, record.clone(), &paths)
+            .unwrap();
         let text = report_in(&plans, Remarks::default(), Some(TERMINAL_WIDTH));
         let page = page(&plans, Remarks::default());
         fs::write(folder.join(format!("{edit}.html")), &page).unwrap();

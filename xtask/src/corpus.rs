@@ -184,7 +184,7 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
     let mut stacks = 0;
     let mut resources = 0;
     for stack in &stacks_in(folder)? {
-        let offline = OfflineStack::of(stack)?;
+        let offline = OfflineStack::from_selected(stack)?;
         let first = offline.plan(&Record::new(&stack.key()))?;
         if first.text.lines().any(cdkd_offline::is_too_wide) {
             return Err(Error::new(Code::InternalError, "the plan is wider than 80 columns"));

@@ -204,7 +204,7 @@ impl Demo {
             .as_object()
             .into_iter()
             .flatten()
-            .map(|(id, row)| Thing::of(id, row))
+            .map(|(id, row)| Thing::from_state(id, row))
             .collect();
         for thing in &things {
             if !self.seen.iter().any(|seen| seen.is(thing)) {

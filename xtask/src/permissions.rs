@@ -111,9 +111,11 @@ fn cases_of(
     let mut cases = Vec::new();
     for stack in stacks {
         let old = earlier.iter().find(|old| old.name == stack.name);
-        let record =
-            old.map_or_else(|| Ok(Record::new(&stack.key())), |old| OfflineStack::of(old)?.sample_record())?;
-        let offline = OfflineStack::of(stack)?;
+        let record = old.map_or_else(
+            || Ok(Record::new(&stack.key())),
+            |old| OfflineStack::from_selected(old)?.sample_record(),
+        )?;
+        let offline = OfflineStack::from_selected(stack)?;
         let mut before = old.map(|old| templates(old, &record)).unwrap_or_default();
         let plan = offline.plan(&record)?.shown;
         for (path, after) in templates(stack, &offline.sample_record()?) {

@@ -10,7 +10,7 @@ use cdkd_test_support::{Archive, LocalAws, Options};
 
 pub fn run() -> Result<(), String> {
     let folder = env::temp_dir().join(format!("cdkd-release-{}", process::id()));
-    Archive::of_folder(&workspace::root().join("tests/apps/webapp/cdk.out"))?
+    Archive::from_folder(&workspace::root().join("tests/apps/webapp/cdk.out"))?
         .unpack(&folder.join("cdk.out"))?;
 
     println!("== From the archive of a release");

@@ -15,7 +15,7 @@ use cdkd_core::drift::steps::{Batch, BatchResult};
 use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::run::Run;
 use cdkd_core::stack_plan::live::compare::observed;
-use cdkd_core::stack_plan::live::resource::{Resource, of_state};
+use cdkd_core::stack_plan::live::resource::{Resource, readable_resources};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, NextCommand, Result, provider, schema};
 use serde_json::Value;
@@ -136,7 +136,7 @@ impl Checker<'_> {
             match seen {
                 Seen::Deleted => checked.changed.push(deleted(resource)),
                 Seen::Exists(findings) => {
-                    if observations.of(resource).is_none() {
+                    if observations.observed(resource).is_none() {
                         now.set(resource, observed_of(resource, &findings.model));
                     }
                     checked.changed.extend(findings.changes(resource));
@@ -193,7 +193,7 @@ pub(crate) fn resources(
     let mut resources = Vec::new();
     let mut not_compared = Vec::new();
     for (logical_id, state) in record.resource_states() {
-        match of_state(logical_id, state) {
+        match readable_resources(logical_id, state) {
             Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
                 part.identifier = provider::located(&part.identifier, account, region);
                 part.with_defaults()

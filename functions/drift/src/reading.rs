@@ -49,7 +49,7 @@ impl<'r> StackReading<'r> {
     pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, observations: &'r Observations) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
-        let read = checker.values.of(&secrets_of(record), region, &[]).await;
+        let read = checker.values.read_all(&secrets_of(record), region, &[]).await;
         let redactor = read.ok().filter(|read| read.lost.is_empty()).map(|read| read.redactor);
 
         Self {
@@ -93,7 +93,7 @@ impl<'r> StackReading<'r> {
 
     async fn see(&self, resource: &Resource, others: &OtherStacks<'_>) -> Result<Seen> {
         let state = self.record.view(&resource.address);
-        let schedule = state.and_then(Schedule::of_state);
+        let schedule = state.and_then(Schedule::from_state);
         let mut found = self.read(resource, schedule.as_ref()).await?;
         if found.is_none() {
             // Cloud Control may not find a new resource at once.
@@ -111,7 +111,7 @@ impl<'r> StackReading<'r> {
         }
 
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-        let earlier = self.observations.of(resource);
+        let earlier = self.observations.observed(resource);
         let mut compare_without = |listed: &[Resource]| {
             without_other_resources(resource, &mut model, listed);
             compare(&schema, &with_lists_of_others(resource, listed).expected(earlier), earlier, &model)
@@ -135,7 +135,7 @@ impl<'r> StackReading<'r> {
     async fn read(&self, resource: &Resource, schedule: Option<&Schedule>) -> Result<Option<Value>> {
         let Checker { invocation, key, rates, .. } = self.checker;
         let region = &key.region;
-        let cloud = invocation.aws.cloud_control.of(region);
+        let cloud = invocation.aws.cloud_control.for_region(region);
         let services = invocation.aws.own_service_apis();
         let live =
             LiveResources { cloud: &cloud, services: &services, account: self.checker.account(), region };

@@ -66,7 +66,7 @@ impl<'s> Context<'s> {
 
         Self {
             session,
-            cloud: acting.aws.cloud_control.of(&key.region),
+            cloud: acting.aws.cloud_control.for_region(&key.region),
             services: acting.aws.acting_service_apis(),
             record: RefCell::new(record),
             margin,
@@ -209,5 +209,5 @@ impl<'s> Context<'s> {
 
 /// Returns a schedule that Cloud Control does not find, because it is in a group (requirement P23).
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
-    Some(Schedule { name: address.identifier.to_string(), ..Schedule::of_state(address.state?)? })
+    Some(Schedule { name: address.identifier.to_string(), ..Schedule::from_state(address.state?)? })
 }

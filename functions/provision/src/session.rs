@@ -100,14 +100,14 @@ async fn assume_role(
     let Session { invocation, key, run, found, .. } = session;
 
     if matches!(job, Job::Recover) {
-        let role = stack_role::of_recovery(&records.record, !found.open.is_empty());
+        let role = stack_role::for_recovery(&records.record, !found.open.is_empty());
         return invocation.acting_as(role.as_ref()).await;
     }
 
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);
         let source = revisions.source(records.all_stored());
-        stack_role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
+        stack_role::for_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
     } else {
         config.deploy()?.stack(key)?.role.clone()
     };

@@ -128,7 +128,7 @@ impl<'a> Images<'a> {
         if self.publishing.again.assets.contains(&tagged_name(&image.name.repository, tag)) {
             return false;
         }
-        if let Some(published) = index.of(&storage).filter(|published| published.knows(tag)) {
+        if let Some(published) = index.published_to(&storage).filter(|published| published.knows(tag)) {
             return published.has(tag, &found.digest, &asset);
         }
         // Each build gives another digest, so it says nothing about an image that somebody else has built. It does from now on.

@@ -49,7 +49,7 @@ impl<'a> PublishedIndex<'a> {
     }
 
     /// Returns what was published to a bucket or repository before this invocation.
-    pub fn of(&self, storage: &str) -> Option<&PublishedAssets> {
+    pub fn published_to(&self, storage: &str) -> Option<&PublishedAssets> {
         self.earlier.get(storage)
     }
 

@@ -28,7 +28,7 @@ impl Publishing<'_> {
         let mut listings = BTreeMap::new();
         for (bucket, jobs) in buckets {
             // If nothing was published there before, there is nothing to find.
-            let is_known = self.index.of(bucket).is_some_and(|published| !published.is_empty());
+            let is_known = self.index.published_to(bucket).is_some_and(|published| !published.is_empty());
             if is_known && jobs.len() >= WORTH_A_LISTING {
                 match self.listing(bucket, &jobs).await {
                     Ok(listing) => drop(listings.insert(bucket.to_owned(), listing)),
@@ -54,7 +54,7 @@ impl Publishing<'_> {
     async fn is_published(&self, job: &Job<'_>, listing: Option<&Listing>) -> bool {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
-        let Some(published) = self.index.of(bucket).filter(|published| published.knows(key)) else {
+        let Some(published) = self.index.published_to(bucket).filter(|published| published.knows(key)) else {
             return false;
         };
         if self.again.assets.contains(key) {

@@ -56,7 +56,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "read-assembly")?;
 
     // An execution of `cdkd-plan` is a dry run, whatever its input says.
-    let run_of_plan_machine = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
+    let run_of_plan_machine = Run::from_execution(&payload.execution).filter(|run| run.dry_run);
     let (mut given, approved) =
         saved_plan::complete(&invocation, payload.input, run_of_plan_machine.is_some()).await?;
     let mut input = DeployInput::parse(&given)?;

@@ -57,12 +57,12 @@ pub(crate) async fn read_stacks(
     rollback_to: &str,
 ) -> Result<(Descriptions, Members, Rollback)> {
     let log = invocation.state.log().await?;
-    let named = NamedStacks::of(input);
+    let named = NamedStacks::from_input(input);
     check_named(&log, &named)?;
 
     // The log of deploys says which run is meant.
     let state = &invocation.state;
-    let search = LastDeploy::of(input);
+    let search = LastDeploy::from_input(input);
     let Target { attempts, point, is_last_deploy } =
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
     let mut undone_runs = Vec::new();

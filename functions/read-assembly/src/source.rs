@@ -45,7 +45,8 @@ impl<'a> StoredAssembly<'a> {
         let (found, missing) = if let Some(zip) = &self.zip {
             let files =
                 zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
-            let missing = assets.iter().filter(|path| self.parts.of(path).is_none()).cloned().collect();
+            let missing =
+                assets.iter().filter(|path| self.parts.containing(path).is_none()).cloned().collect();
             (FoundUpload::Zip(zip.object.etag.clone()), missing_assets(&missing, files))
         } else if assets.is_empty() {
             (FoundUpload::Prefix(Listing::default()), Vec::new())
@@ -118,7 +119,7 @@ impl<'a> StoredAssembly<'a> {
     }
 
     async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
-        if let Some(part) = self.parts.of(path) {
+        if let Some(part) = self.parts.containing(path) {
             return UploadedZip::open(self.invocation, self.location.bucket(), part.clone())
                 .await?
                 .document(path)

@@ -87,7 +87,7 @@ async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation)
     let doubtful = gone(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
 
     for root in doubtful.map(|key| lock_of(&key)).collect::<BTreeSet<_>>() {
-        let sent = match invocation.state.lost_records().of_stack(&root).await.as_deref() {
+        let sent = match invocation.state.lost_records().in_stack(&root).await.as_deref() {
             Ok([]) => Ok(()),
             Ok([lost, ..]) => publish(invocation, topic, &Notice::for_lost_record(lost)).await,
             Err(error) => Err(error.clone()),
@@ -217,7 +217,7 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
         let changed = invocation
             .index
             .change(&region, async |index| {
-                let listed = invocation.estate.list().await?.of_region(&region);
+                let listed = invocation.estate.list().await?.records_in_region(&region);
                 let keys = listed.into_iter().map(|(key, _)| key).collect();
                 read = invocation.estate.read_extracts(keys).await;
 

@@ -128,7 +128,7 @@ impl Reader<'_> {
     /// Returns the model of a resource, or those of its parts.
     async fn resource(&self, key: &RecordKey, read: &ResourceRead) -> ProviderResult<Vec<Option<Value>>> {
         let Invocation { aws, settings, .. } = self.invocation;
-        let cloud = aws.cloud_control.of(&key.region);
+        let cloud = aws.cloud_control.for_region(&key.region);
         let services = aws.own_service_apis();
         let live = LiveResources {
             cloud: &cloud,
@@ -136,7 +136,7 @@ impl Reader<'_> {
             account: &settings.account,
             region: &key.region,
         };
-        let schedule = Schedule::of_state(&read.state);
+        let schedule = Schedule::from_state(&read.state);
         let region = key.region.as_str();
         let mut models = Vec::new();
         for (type_name, identifier) in &read.addresses {

@@ -28,7 +28,7 @@ pub(crate) async fn plan_round(
     let documents = invocation.runs.documents(run);
     let key = stack.key();
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
-    let Some(start) = prepared.of(&key).early else {
+    let Some(start) = prepared.for_stack(&key).early else {
         return Err(Error::new(
             Code::InternalError,
             format!(
@@ -65,7 +65,7 @@ async fn plan_creates(
     producers: &Producers,
 ) -> Result<PlanDocument> {
     let key = stack.key();
-    let of_stack = prepared.of(&key);
+    let of_stack = prepared.for_stack(&key);
     let dropped = prepared.dropped();
     let pending = start.pending_stacks(producers);
     let mut deployment =

@@ -32,7 +32,7 @@ pub(crate) async fn find(invocation: &Invocation, plan: &RunPlan<'_>) -> Result<
     }
 
     let models = each(&names, |(stack, name)| async move {
-        let cloud_control = invocation.aws.cloud_control.of(&stack.key().region);
+        let cloud_control = invocation.aws.cloud_control.for_region(&stack.key().region);
         match cloud_control.read(&name.step.type_name, &name.identifier).await {
             Ok(model) => Ok(model),
             Err(refused) if refused.may_pass() => Err(refused.error),

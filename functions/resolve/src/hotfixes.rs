@@ -78,11 +78,11 @@ async fn read(
     region: &Region,
     update: &PlannedUpdate<'_>,
 ) -> Result<Option<Value>, String> {
-    let cloud = invocation.aws.cloud_control.of(region);
+    let cloud = invocation.aws.cloud_control.for_region(region);
     let services = invocation.aws.own_service_apis();
     let live =
         LiveResources { cloud: &cloud, services: &services, account: &invocation.settings.account, region };
-    let schedule = Schedule::of_state(update.state);
+    let schedule = Schedule::from_state(update.state);
     let read_once = || live.read_at_rate(invocation, rates, &update.resource, schedule.as_ref());
 
     let mut response = read_once().await;

@@ -47,7 +47,7 @@ async fn with_attributes_from_aws(
     match invocation
         .aws
         .cloud_control
-        .of(region)
+        .for_region(region)
         .read(&type_name, &located(&identifier, account, region))
         .await
     {

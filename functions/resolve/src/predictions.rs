@@ -59,7 +59,7 @@ async fn taken_names(
     let mut names = fixed_names(planned.plan(), &stack.record, &invocation.settings.account);
     names.retain(|wanted| !is_given_up(wanted));
     names.truncate(MOST);
-    let cloud_control = &invocation.aws.cloud_control.of(&key.region);
+    let cloud_control = &invocation.aws.cloud_control.for_region(&key.region);
     let begun = system::now();
     let limit = invocation.left(TIMEOUT).min(TIMEOUT);
     let found = each(&names, |wanted| async move {

@@ -90,7 +90,7 @@ pub(crate) async fn deploy(
 
     // A stack that is as the app wants it has no commit, which would note the success.
     for Deployment { stack, .. } in plan.deployments() {
-        if stack.has_failed_deploy && unchanged.of(stack.key()).is_some() {
+        if stack.has_failed_deploy && unchanged.result_for(stack.key()).is_some() {
             invocation.state.revisions(stack.key()).clear_failure().await?;
         }
     }

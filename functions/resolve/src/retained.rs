@@ -29,7 +29,10 @@ async fn is_gone(invocation: &Invocation, key: &RecordKey, state: &ResourceState
         return false;
     }
     let Some((type_name, identifier)) = identifiers(state).pop() else { return false };
-    matches!(invocation.aws.cloud_control.of(&key.region).read(&type_name, &identifier).await, Ok(None))
+    matches!(
+        invocation.aws.cloud_control.for_region(&key.region).read(&type_name, &identifier).await,
+        Ok(None)
+    )
 }
 
 /// Returns what a stack has retained under the names or the logical ids for which its plan creates resources, as far as it still exists.

@@ -37,7 +37,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     documents.recall_locks_of_large_run().await;
     let prepared = prepared.as_deref();
     let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
-    let mut prepared_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
+    let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
 
     let watches_alarms = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
     let staged = if watches_alarms {
@@ -103,7 +103,7 @@ fn stacks_with_turns(config: &RunConfig, prepared: Option<&Prepared>) -> Vec<Rec
     let mut stacks = config.stacks();
 
     if let Some(prepared) = prepared {
-        stacks.retain(|key| !prepared.of(key).unchanged);
+        stacks.retain(|key| !prepared.for_stack(key).unchanged);
     }
     stacks
 }
@@ -177,7 +177,7 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef
     )?;
 
     let routing = invocation.settings.routing(&key, Some(&config));
-    let plan = plan_destroy(&key, found, &config, prepared.of(&key), &routing)?;
+    let plan = plan_destroy(&key, found, &config, prepared.for_stack(&key), &routing)?;
 
     write_plan_once(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }

@@ -284,7 +284,7 @@ fn new_and_recent(unit: &Unit) -> Vec<&StoredObject> {
 
 /// Returns a secret with the region in which it is read.
 fn with_region(secret: &Secret, region: &Region) -> Secret {
-    secret.clone().of(None, region.as_str())
+    secret.clone().located_in(None, region.as_str())
 }
 
 pub(crate) fn parsed(

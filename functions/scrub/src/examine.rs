@@ -99,7 +99,7 @@ impl<'e> Examiner<'e> {
         let stacks = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
 
         for end in [stacks, units.len()] {
-            let in_stacks = StackVerdicts::of(&result.examined);
+            let in_stacks = StackVerdicts::from_examined(&result.examined);
             let positions: Vec<usize> = (0..end).filter(|position| !result.has(*position)).collect();
 
             let due = positions.iter().take_while(|position| self.may_begin(**position));

@@ -68,7 +68,7 @@ impl Knowledge {
                     secrets.insert(Secret::own(token));
                 }
             }
-            values.of(&secrets, region, &[]).await?;
+            values.read_all(&secrets, region, &[]).await?;
 
             let found = values.looked_up(&asked, region);
             if found.is_empty() {
@@ -77,7 +77,7 @@ impl Knowledge {
             lookups.extend(found);
         }
 
-        let secrets = values.of(&secrets, region, &mentions.generated).await?;
+        let secrets = values.read_all(&secrets, region, &mentions.generated).await?;
         Ok(Self { secrets, evidence: Evidence::new(account, region), wanted })
     }
 

@@ -136,7 +136,7 @@ async fn remove_revision(
 
     // A run may have deployed it since it was examined.
     let record = invocation.state.records().read(key).await?;
-    if record.and_then(|found| found.record.deploy()?.revision) == Some(Digest::of(&revision.body)) {
+    if record.and_then(|found| found.record.deploy()?.revision) == Some(Digest::compute(&revision.body)) {
         return Ok(());
     }
 

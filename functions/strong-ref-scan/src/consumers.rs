@@ -43,7 +43,7 @@ pub(crate) async fn scan(
     // A stack that reads an output with `Fn::GetStackOutput` blocks nothing, and is only listed.
     let regions = view.all_extracts().await?;
     let all_stacks: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
-    let readers = if is_whole_stack { readers::of(producer, &all_stacks) } else { Vec::new() };
+    let readers = if is_whole_stack { readers::for_producer(producer, &all_stacks) } else { Vec::new() };
     for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
         warnings.push(format!(
             "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}; destroying {producer} can \

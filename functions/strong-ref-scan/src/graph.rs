@@ -16,7 +16,7 @@ pub(crate) async fn graph(invocation: &Invocation, format: Option<&str>) -> Resu
     let view = View::new(invocation);
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
-    let mut picture = graph::of(records.iter().copied())?;
+    let mut picture = graph::from_records(records.iter().copied())?;
 
     // The graph marks each stack that has read an output whose value has changed since.
     let producers = readers::all(&records).map(|reader| reader.source).collect();

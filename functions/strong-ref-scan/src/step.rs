@@ -64,7 +64,7 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let mut stacks = config.stacks();
-    stacks.retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.of(stack).unchanged));
+    stacks.retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.for_stack(stack).unchanged));
     let counts = |reader: &RecordKey| stacks.contains(reader);
     let downstream = Downstream::new(key, &records, counts);
     downstream.check(&view.outputs(downstream.sources()).await?)
@@ -73,7 +73,7 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
 /// Refuses the clean-up while a later stack of the run still names an old resource.
 async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
-    let all_users = prepared.map(|prepared| prepared.of(&plan.key).users).unwrap_or_default();
+    let all_users = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
     if all_users.is_empty() {
         return Ok(());
     }

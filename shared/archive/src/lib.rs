@@ -57,7 +57,7 @@ impl Archive {
     }
 
     /// Creates an archive of all files below a folder. Their names are paths with `/`.
-    pub fn of_folder(folder: &Path) -> Result<Self> {
+    pub fn from_folder(folder: &Path) -> Result<Self> {
         let mut entries = BTreeMap::new();
         for (name, path) in paths_under(folder)? {
             let content = fs::read(&path).map_err(at(&path))?;
@@ -67,7 +67,7 @@ impl Archive {
     }
 
     /// Reads the files of a zip archive. Their names cannot lead out of a folder, and a link becomes a file.
-    pub fn of_zip(zip: &[u8]) -> Result<Self> {
+    pub fn from_zip(zip: &[u8]) -> Result<Self> {
         let read = || -> std::result::Result<Self, Box<dyn std::error::Error>> {
             let archive = rawzip::ZipArchive::from_slice(zip)?;
             let mut files = Self::default();

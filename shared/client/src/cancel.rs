@@ -21,7 +21,7 @@ impl Client {
                  future deploys, run {}",
                 NextCommand::upgrade()
             );
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 "the installed version of cdkd is too old to cancel a deploy",
             )
@@ -31,7 +31,8 @@ impl Client {
         let (bucket, key) = self.cancellation_marker(execution);
         let put = self.s3.put_object().bucket(&bucket).key(key).expected_bucket_owner(&self.account);
         let sent = put.body(self.caller.clone().into_bytes().into()).send().await;
-        sent.map(drop).map_err(|error| self.explain(Failure::of(&error), &format!("write to `{bucket}`")))
+        sent.map(drop)
+            .map_err(|error| self.explain(Failure::from_sdk(&error), &format!("write to `{bucket}`")))
     }
 
     /// Returns the ARN of the caller who claims to have cancelled a run, which is given by its name. A marker that was written by
@@ -47,8 +48,8 @@ impl Client {
 
     /// Returns the bucket and the key of the object that cancels a deploy.
     pub fn cancellation_marker(&self, execution: &str) -> (String, String) {
-        let run =
-            Run::of_execution(execution).map_or_else(|| execution_name(execution).to_owned(), |run| run.name);
+        let run = Run::from_execution(execution)
+            .map_or_else(|| execution_name(execution).to_owned(), |run| run.name);
         (self.bucket("uploads"), cancellation::marker(&run))
     }
 }

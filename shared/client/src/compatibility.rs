@@ -3,16 +3,24 @@
 use std::time::Instant;
 
 use aws_config::SdkConfig;
+use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use serde_json::Value;
 
-use crate::{Client, EntryStatus, OnProgress, Outcome, Result};
+use crate::{Client, EntryStatus, Error, OnProgress, Outcome, Result};
 
 /// The earlier name of [`EntryStatus`].
 pub type Fate = EntryStatus;
 
 #[deprecated = "use `OnProgress`"]
 pub type Tell<'a> = OnProgress<'a>;
+
+impl Error {
+    #[deprecated = "use `with_code`"]
+    pub fn of(code: Code, message: impl Into<String>) -> Self {
+        Self::with_code(code, message)
+    }
+}
 
 impl Outcome {
     /// # Errors

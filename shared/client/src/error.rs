@@ -27,7 +27,7 @@ impl Error {
     }
 
     /// Creates an error with one of cdkd's codes.
-    pub fn of(code: Code, message: impl Into<String>) -> Self {
+    pub fn with_code(code: Code, message: impl Into<String>) -> Self {
         Self::new(code.name(), message)
     }
 
@@ -86,7 +86,7 @@ impl Error {
     }
 
     /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
-    pub(crate) fn of_sdk<E>(error: &SdkError<E, HttpResponse>, doing: &str) -> Self
+    pub(crate) fn from_sdk<E>(error: &SdkError<E, HttpResponse>, doing: &str) -> Self
     where
         E: std::error::Error + ProvideErrorMetadata + 'static,
     {
@@ -95,11 +95,11 @@ impl Error {
         if let Some(cause) = causes.find(|cause| cause.is::<CredentialsError>()) {
             return no_credentials(doing, &chain(cause));
         }
-        Self::of_failure(Failure::of(error), doing)
+        Self::from_failure(Failure::from_sdk(error), doing)
     }
 
     /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
-    pub(crate) fn of_failure(failure: Failure, doing: &str) -> Self {
+    pub(crate) fn from_failure(failure: Failure, doing: &str) -> Self {
         let is_denied = failure.denied();
         let Failure { code, message, .. } = failure;
         if EXPIRED.contains(&code.as_str()) {
@@ -140,7 +140,7 @@ const EXPIRED: &[&str] = &[
 ];
 
 fn no_credentials(doing: &str, why: &str) -> Error {
-    Error::of(Code::NoCredentials, format!("could not {doing}: {why}")).hint(
+    Error::with_code(Code::NoCredentials, format!("could not {doing}: {why}")).hint(
         "sign in, for example with `aws login` or `aws sso login`, or set the credentials in the environment; \
          `eval \"$(aws configure export-credentials --format env)\"` uses those of the AWS CLI",
     )
@@ -192,7 +192,7 @@ mod tests {
             (failure(Some(400), "ValidationError"), "ValidationError", false),
         ];
         for (failure, code, has_hint) in table {
-            let error = Error::of_failure(failure, "ask");
+            let error = Error::from_failure(failure, "ask");
             assert_eq!((error.code.as_str(), error.hint.is_some()), (code, has_hint), "{error}");
         }
     }

@@ -40,7 +40,10 @@ impl Client {
         self.each_record(|_, key, body| {
             let Some(key) = key else { return };
             let record = Record::parse(body, &key);
-            references.push((key.clone(), record.as_ref().map(RecordReferences::of).map_err(Clone::clone)));
+            references.push((
+                key.clone(),
+                record.as_ref().map(RecordReferences::from_record).map_err(Clone::clone),
+            ));
 
             if let Ok(record) = record
                 && let Some(since) = record.expiry().filter(|end| *end <= now)

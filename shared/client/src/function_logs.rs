@@ -69,7 +69,7 @@ impl FunctionLogs {
                     // Lambda creates the group when the function logs for the first time.
                     Err(failure) if failure.code == "ResourceNotFoundException" => break,
                     page => page.map_err(|failure| {
-                        Error::of_failure(failure, &format!("read the log group {name}"))
+                        Error::from_failure(failure, &format!("read the log group {name}"))
                     })?,
                 };
                 for event in page["events"].as_array().into_iter().flatten() {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::Client;
 use crate::error::{Error, Result};
-use crate::runs::of_cause;
+use crate::runs::error_from_cause;
 use crate::session::time_limits;
 
 type Sent = std::result::Result<ServiceResponse, Failure>;
@@ -40,7 +40,7 @@ impl Client {
     pub async fn query(&self, function: &str, payload: &Value) -> Result<Value> {
         let sent = match self.send_invocation(function, payload, time_limits::ordinary()).await {
             Err(failure) if failure.status.is_none() => {
-                self.send_invocation(function, payload, time_limits::of_invocation()).await
+                self.send_invocation(function, payload, time_limits::for_invocation()).await
             }
             sent => sent,
         };
@@ -52,7 +52,7 @@ impl Client {
     /// # Errors
     /// Returns the error of the function, or that of Lambda.
     pub async fn invoke(&self, function: &str, payload: &Value) -> Result<Value> {
-        let sent = self.send_invocation(function, payload, time_limits::of_invocation()).await;
+        let sent = self.send_invocation(function, payload, time_limits::for_invocation()).await;
         self.response_of(function, sent)
     }
 
@@ -75,8 +75,8 @@ impl Client {
             return Ok(body);
         }
         Err(match Fault::deserialize(&body) {
-            Ok(fault) => of_cause(fault.error_type, fault.error_message),
-            Err(_) => Error::of(Code::Unhandled, format!("`{function}` failed: {body}")),
+            Ok(fault) => error_from_cause(fault.error_type, fault.error_message),
+            Err(_) => Error::with_code(Code::Unhandled, format!("`{function}` failed: {body}")),
         })
     }
 
@@ -118,7 +118,7 @@ impl Client {
     pub async fn lost_records(&self) -> Result<Vec<LossReport>> {
         let response = self.query("cdkd-strong-ref-scan", &json!({ "action": "lost" })).await?;
         Vec::deserialize(&response["lost"])
-            .map_err(|_| Error::of_failure(Failure::unreadable(), "look for stacks whose state is lost"))
+            .map_err(|_| Error::from_failure(Failure::unreadable(), "look for stacks whose state is lost"))
     }
 
     /// Returns why nothing reads the queue from which the indexes are rebuilt, if that is so.
@@ -130,7 +130,7 @@ impl Client {
 
         let get = async |path: String| {
             let response = cdkd_http::lambda::get(&self.config, &self.region, path).await;
-            response.map_err(|failure| Error::of_failure(failure, &format!("describe `{FUNCTION}`")))
+            response.map_err(|failure| Error::from_failure(failure, &format!("describe `{FUNCTION}`")))
         };
         let listed = get(format!("/2015-03-31/event-source-mappings/?FunctionName={FUNCTION}")).await?;
         let mappings = listed["EventSourceMappings"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -163,7 +163,7 @@ impl Client {
         let operation = "GraniteServiceVersion20100801.DescribeAlarms";
         let input = json!({ "AlarmNamePrefix": "cdkd-", "StateValue": "ALARM" });
         let response = cdkd_http::json(&self.config, &self.region, "monitoring", operation, &input).await;
-        let response = response.map_err(|failure| Error::of_failure(failure, "list the alarms"))?;
+        let response = response.map_err(|failure| Error::from_failure(failure, "list the alarms"))?;
         let text = |alarm: &Value, field: &str| alarm[field].as_str().unwrap_or_default().to_owned();
         let alarms = response["MetricAlarms"].as_array().into_iter().flatten();
         Ok(alarms.map(|alarm| (text(alarm, "AlarmName"), text(alarm, "AlarmDescription"))).collect())

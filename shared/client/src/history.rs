@@ -78,7 +78,7 @@ impl LogReader for StoredLog<'_> {
     async fn read_entry(&self, stack: &RecordKey, key: &EntryKey) -> Result<StoredEntry> {
         let entry = self.client.stored_entry(self.storage, stack, key).await?;
         entry.ok_or_else(|| {
-            Error::of(
+            Error::with_code(
                 Code::PlanOutdated,
                 format!(
                     "another run changed the history of {stack} while this command was reading \
@@ -202,7 +202,7 @@ impl Client {
     async fn summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
         let body = self.listed_object(storage, &run.place).await?;
         let gone = || {
-            Error::of(
+            Error::with_code(
                 Code::PlanOutdated,
                 format!(
                     "the run `{}` was removed from the history while this command was reading \

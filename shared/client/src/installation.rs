@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::{DESCRIPTION, Package, defaults, unusable};
-use crate::session::time_limits::of_upload;
+use crate::session::time_limits::for_upload;
 use crate::stack_events::failure_reasons;
 
 /// The name of the CloudFormation stack that contains cdkd.
@@ -79,7 +79,7 @@ impl InstallOptions {
 }
 
 impl Installation {
-    fn of(stack: &Stack) -> Self {
+    fn from_stack(stack: &Stack) -> Self {
         let parameters = stack.parameters().iter();
         let parameters = parameters.filter_map(|parameter| {
             Some((parameter.parameter_key.clone()?, parameter.parameter_value.clone()?))
@@ -126,12 +126,12 @@ impl Client {
     async fn describe_stack(&self, stack: &str) -> Result<Option<Installation>> {
         match self.cloudformation().describe_stacks().stack_name(stack).send().await {
             Ok(found) => {
-                let found = found.stacks().first().map(Installation::of);
+                let found = found.stacks().first().map(Installation::from_stack);
                 Ok(found.filter(|found| stack != STACK || found.status != "DELETE_COMPLETE"))
             }
-            Err(error) => match Failure::of(&error) {
+            Err(error) => match Failure::from_sdk(&error) {
                 failure if failure.code == "ValidationError" => Ok(None),
-                failure => Err(Error::of_failure(failure, "describe the CloudFormation stack `cdkd`")),
+                failure => Err(Error::from_failure(failure, "describe the CloudFormation stack `cdkd`")),
             },
         }
     }
@@ -222,7 +222,7 @@ impl Client {
                 log("CloudFormation is continuing the rollback of the last upgrade");
                 let earlier = self.event_ids(&found.stack_id).await?;
                 let rollback = self.driver(&found.stack_id).continue_rollback().await;
-                rollback.map_err(|failure| Error::of_failure(failure, "roll back the stack `cdkd`"))?;
+                rollback.map_err(|failure| Error::from_failure(failure, "roll back the stack `cdkd`"))?;
                 let back = self.wait_for_stack(&found.stack_id, &earlier, log).await?;
                 if !back.as_ref().is_some_and(Installation::is_complete) {
                     return Err(self.stack_failure(&found.stack_id, &earlier, "roll back").await);
@@ -264,7 +264,7 @@ impl Client {
         let bucket = self.bucket("artifacts");
         self.create_bucket(&bucket).await?;
         let put = self.s3.put_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
-        put.send().await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("write to `{bucket}`")))
+        put.send().await.map(drop).map_err(|error| Error::from_sdk(&error, &format!("write to `{bucket}`")))
     }
 
     /// Creates the state bucket, and asset storage if that was asked for and is not `declined` now. Returns the response of
@@ -275,10 +275,10 @@ impl Client {
     pub async fn finish_installation(&self, declined: bool) -> Result<Value> {
         let bucket = self.bucket("artifacts");
         let head = self.s3.head_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
-        let is_pending = match head.send().await.map_err(|error| Failure::of(&error)) {
+        let is_pending = match head.send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(_) => true,
             Err(failure) if failure.status == Some(404) => false,
-            Err(failure) => return Err(Error::of_failure(failure, &format!("read `{bucket}`"))),
+            Err(failure) => return Err(Error::from_failure(failure, &format!("read `{bucket}`"))),
         };
         let mut payload = json!({ "assets": is_pending && !declined });
         if declined {
@@ -288,7 +288,7 @@ impl Client {
         if is_pending {
             let delete =
                 self.s3.delete_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
-            delete.send().await.map_err(|error| Error::of_sdk(&error, &format!("write to `{bucket}`")))?;
+            delete.send().await.map_err(|error| Error::from_sdk(&error, &format!("write to `{bucket}`")))?;
         }
         Ok(response)
     }
@@ -321,17 +321,17 @@ impl Client {
             if let Some((earlier, _)) = last.as_ref().filter(|(_, earlier)| *earlier == content) {
                 let copy =
                     self.s3.copy_object().bucket(bucket).key(&key).copy_source(format!("{bucket}/{earlier}"));
-                copy.send().await.map_err(|error| Error::of_sdk(&error, &doing))?;
+                copy.send().await.map_err(|error| Error::from_sdk(&error, &doing))?;
                 continue;
             }
             let put = self.s3.put_object().bucket(bucket).key(&key).expected_bucket_owner(&self.account);
             let sent = put
                 .body(ByteStream::from(content.clone()))
                 .customize()
-                .config_override(of_upload(content.len()))
+                .config_override(for_upload(content.len()))
                 .send()
                 .await;
-            sent.map_err(|error| Error::of_sdk(&error, &doing))?;
+            sent.map_err(|error| Error::from_sdk(&error, &doing))?;
             last = Some((key, content));
         }
         Ok(())
@@ -349,7 +349,7 @@ impl Client {
         });
         let created =
             self.s3.create_bucket().bucket(bucket).set_create_bucket_configuration(place).send().await;
-        created.map(drop).map_err(|error| Error::of_sdk(&error, &format!("create the bucket `{bucket}`")))
+        created.map(drop).map_err(|error| Error::from_sdk(&error, &format!("create the bucket `{bucket}`")))
     }
 
     /// Lets a bucket refuse requests without TLS, whatever else its policy says.
@@ -359,7 +359,7 @@ impl Client {
             Err(error) if error.raw_response().is_some_and(|response| response.status().as_u16() == 404) => {
                 None
             }
-            found => found.map_err(|error| Error::of_sdk(&error, &doing))?.policy,
+            found => found.map_err(|error| Error::from_sdk(&error, &doing))?.policy,
         };
         let found = found.and_then(|text| text.parse().ok()).unwrap_or_default();
         let Some(policy) =
@@ -368,7 +368,7 @@ impl Client {
             return Ok(());
         };
         let written = self.s3.put_bucket_policy().bucket(bucket).policy(policy.to_string()).send().await;
-        written.map(drop).map_err(|error| Error::of_sdk(&error, &doing))
+        written.map(drop).map_err(|error| Error::from_sdk(&error, &doing))
     }
 
     /// Returns the address of an object, as CloudFormation reads it.
@@ -408,12 +408,12 @@ impl Client {
             match driver.update(template, &settings, UpdateOptions::default()).await {
                 Ok(_) => (found.stack_id, earlier),
                 Err(failure) if failure.stack_message() == StackMessage::NoUpdates => return Ok(found),
-                Err(failure) => return Err(Error::of_failure(failure, "update the stack `cdkd`")),
+                Err(failure) => return Err(Error::from_failure(failure, "update the stack `cdkd`")),
             }
         } else {
             let created = driver.create(template, &settings, OnFailure::Delete).await;
             (
-                created.map_err(|failure| Error::of_failure(failure, "create the stack `cdkd`"))?,
+                created.map_err(|failure| Error::from_failure(failure, "create the stack `cdkd`"))?,
                 BTreeSet::new(),
             )
         };
@@ -465,7 +465,8 @@ impl Client {
             self.cloudformation().describe_stack_events().stack_name(stack_id).into_paginator().send();
         let mut events = Vec::new();
         while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| Error::of_sdk(&error, "read the events of the stack `cdkd`"))?;
+            let page =
+                page.map_err(|error| Error::from_sdk(&error, "read the events of the stack `cdkd`"))?;
             events.extend(page.stack_events.unwrap_or_default());
         }
         Ok(events)
@@ -483,7 +484,7 @@ impl Client {
             .map(|reason| format!("\n  {reason}"))
             .collect();
         let message = format!("CloudFormation could not {verb} the stack `cdkd`:{}", reasons.concat());
-        Error::of(Code::InstallationFailed, message)
+        Error::with_code(Code::InstallationFailed, message)
             .hint("correct the cause that CloudFormation gives, and run the command again")
     }
 
@@ -501,7 +502,7 @@ impl Client {
             self.empty_bucket(&own).await?;
             let deleted =
                 self.s3.delete_bucket().bucket(&own).expected_bucket_owner(&self.account).send().await;
-            deleted.map_err(|error| Error::of_sdk(&error, &format!("delete the bucket `{own}`")))?;
+            deleted.map_err(|error| Error::from_sdk(&error, &format!("delete the bucket `{own}`")))?;
         }
         Ok(())
     }
@@ -510,7 +511,7 @@ impl Client {
         log("deleting the CloudFormation stack `cdkd`");
         let earlier = self.event_ids(&found.stack_id).await?;
         let deleted = self.driver(&found.stack_id).delete().await;
-        deleted.map_err(|failure| Error::of_failure(failure, "delete the stack `cdkd`"))?;
+        deleted.map_err(|failure| Error::from_failure(failure, "delete the stack `cdkd`"))?;
         match self.wait_for_stack(&found.stack_id, &earlier, log).await? {
             Some(left) if left.status != "DELETE_COMPLETE" => {
                 Err(self.stack_failure(&found.stack_id, &earlier, "delete").await)
@@ -536,9 +537,9 @@ impl Client {
             // What was listed before is deleted by now, so each page is the first one.
             let page = match list.clone().send().await {
                 Ok(page) => page,
-                Err(error) => match Failure::of(&error) {
+                Err(error) => match Failure::from_sdk(&error) {
                     failure if failure.code == "NoSuchBucket" => return Ok(()),
-                    failure => return Err(Error::of_failure(failure, &doing)),
+                    failure => return Err(Error::from_failure(failure, &doing)),
                 },
             };
             let versions = page.versions().iter().map(|version| (version.key(), version.version_id()));
@@ -554,10 +555,11 @@ impl Client {
                 return Ok(());
             }
             let objects = Delete::builder().set_objects(Some(objects)).quiet(true).build();
-            let objects = objects.map_err(|error| Error::of(Code::InternalError, error.to_string()))?;
+            let objects =
+                objects.map_err(|error| Error::with_code(Code::InternalError, error.to_string()))?;
             let delete = self.s3.delete_objects().bucket(bucket).delete(objects);
             let deleted = delete.expected_bucket_owner(&self.account).send().await;
-            let deleted = deleted.map_err(|error| Error::of_sdk(&error, &doing))?;
+            let deleted = deleted.map_err(|error| Error::from_sdk(&error, &doing))?;
             if let Some(refused) = deleted.errors().first() {
                 let message = format!("could not {doing}: {}", refused.message().unwrap_or_default());
                 return Err(Error::new(refused.code().unwrap_or_default(), message));

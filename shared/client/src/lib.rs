@@ -87,7 +87,7 @@ impl Client {
     /// Fails as [`Client::connect`].
     pub async fn from_config(config: &SdkConfig) -> Result<Self> {
         let region = config.region().map(ToString::to_string).ok_or_else(|| {
-            Error::of(Code::NoCredentials, "no region is configured")
+            Error::with_code(Code::NoCredentials, "no region is configured")
                 .hint("set `AWS_REGION` to the region in which cdkd is installed")
         })?;
         let region: Region =
@@ -100,7 +100,7 @@ impl Client {
                 let message = format!(
                     "`{setting}` is on in your AWS configuration, but cdkd and its functions use only the standard endpoints of AWS"
                 );
-                return Err(Error::of(Code::InvalidInput, message).hint(format!(
+                return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
                     "if you may use the standard endpoints, set `AWS_{}=false`",
                     setting.to_uppercase()
                 )));
@@ -108,7 +108,7 @@ impl Client {
         }
 
         let caller = aws_sdk_sts::Client::new(config).get_caller_identity().send().await;
-        let caller = caller.map_err(|error| Error::of_sdk(&error, "identify the AWS credentials"))?;
+        let caller = caller.map_err(|error| Error::from_sdk(&error, "identify the AWS credentials"))?;
         Ok(Self {
             account: caller.account.unwrap_or_default(),
             region,
@@ -131,7 +131,7 @@ impl Client {
         // The provider would hide the response of STS behind that of the first request.
         let trial =
             aws_sdk_sts::Client::new(&self.config).assume_role().role_arn(&arn).role_session_name("cdkdctl");
-        trial.send().await.map_err(|error| Error::of_sdk(&error, &format!("assume the role {arn}")))?;
+        trial.send().await.map_err(|error| Error::from_sdk(&error, &format!("assume the role {arn}")))?;
         let config = self.config.to_builder().credentials_provider(SharedCredentialsProvider::new(provider));
         Self::from_config(&config.build()).await
     }
@@ -164,10 +164,10 @@ impl Client {
                     let message = format!(
                         "the download of `{key}` from the bucket `{bucket}` was interrupted: {error}"
                     );
-                    Err(Error::of(Code::ServiceUnavailable, message))
+                    Err(Error::with_code(Code::ServiceUnavailable, message))
                 }
             },
-            Err(error) => match Failure::of(&error) {
+            Err(error) => match Failure::from_sdk(&error) {
                 failure if failure.code == "NoSuchKey" => Ok(None),
                 failure => Err(self.explain(failure, &format!("read `{key}` in `{bucket}`"))),
             },
@@ -180,13 +180,13 @@ impl Client {
         if MISSING.contains(&failure.code.as_str()) {
             self.not_installed()
         } else {
-            Error::of_failure(failure, doing)
+            Error::from_failure(failure, doing)
         }
     }
 
     fn not_installed(&self) -> Error {
         let place = format!("account {}, region {}", self.account, self.region);
-        Error::of(Code::NotInstalled, format!("cdkd is not installed in {place}")).hint(format!(
+        Error::with_code(Code::NotInstalled, format!("cdkd is not installed in {place}")).hint(format!(
             "run {}, or set `AWS_REGION` to the region of an installation",
             NextCommand::install()
         ))

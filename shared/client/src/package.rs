@@ -68,7 +68,7 @@ impl Package {
             |near| format!("did you mean `{near}`?"),
         );
         let message = format!("the installation of cdkd has no parameter `{unknown}`");
-        Err(Error::of(Code::UnknownParameter, message).hint(hint))
+        Err(Error::with_code(Code::UnknownParameter, message).hint(hint))
     }
 
     pub fn version(&self) -> &str {
@@ -118,5 +118,5 @@ pub(crate) fn defaults(template: &str) -> BTreeMap<&str, &str> {
 }
 
 pub(crate) fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {
-    Error::of(Code::FileUnusable, format!("{}: {error}", path.display()))
+    Error::with_code(Code::FileUnusable, format!("{}: {error}", path.display()))
 }

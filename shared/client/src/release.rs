@@ -40,7 +40,7 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 fn refused(message: String) -> Error {
-    Error::of(Code::CannotRelease, message)
+    Error::with_code(Code::CannotRelease, message)
 }
 
 /// Names all obstacles of a release at once, each with its hint.
@@ -62,7 +62,7 @@ pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
 }
 
 fn unknown(key: &RecordKey) -> Error {
-    Error::of(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
+    Error::with_code(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
         .hint(format!("{} lists all stacks with their regions", NextCommand::status()))
 }
 
@@ -258,10 +258,12 @@ impl Client {
             }
             let stack = self.released(&plan.key.region, &plan.name);
             let listed = stack.api.list_exports().into_paginator().items().send().try_collect().await;
-            let exports = match listed.map_err(|error| Failure::of(&error)) {
+            let exports = match listed.map_err(|error| Failure::from_sdk(&error)) {
                 Ok(exports) => exports,
                 Err(failure) if failure.denied() => return Ok(()),
-                Err(failure) => return Err(Error::of_failure(failure, "list the exports of CloudFormation")),
+                Err(failure) => {
+                    return Err(Error::from_failure(failure, "list the exports of CloudFormation"));
+                }
             };
             for export in exports {
                 let name = export.name().unwrap_or_default();
@@ -281,7 +283,7 @@ impl Client {
 
     /// Checks that CloudFormation can give a stack that it has imported the template of the app, and would replace no resource.
     async fn check_template(&self, plan: &HandBack) -> Result<()> {
-        let Some(deployed) = Deployed::of_template(&plan.template) else { return Ok(()) };
+        let Some(deployed) = Deployed::from_template(&plan.template) else { return Ok(()) };
         let exports = self.exports_of(&deployed.needs).await?;
         let stack = self.released(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
@@ -317,7 +319,7 @@ impl Client {
             return Box::pin(stack.undo_adoption()).await.map(|()| Vec::new());
         }
         // A stack without this metadata has its template already.
-        let deployed = template.as_ref().and_then(Deployed::of_template).unwrap_or_default();
+        let deployed = template.as_ref().and_then(Deployed::from_template).unwrap_or_default();
         let needs: Vec<RecordKey> =
             deployed.needs.iter().filter(|need| waiting.contains(need)).cloned().collect();
         if !needs.is_empty() {

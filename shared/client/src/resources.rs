@@ -78,13 +78,16 @@ impl Client {
     pub async fn resources(&self, root: &RecordKey) -> Result<Vec<DeployedResource>> {
         let records = self.records(root).await?;
         if records.is_empty() {
-            return Err(Error::of(Code::StackNotFound, format!("{root} is not deployed"))
+            return Err(Error::with_code(Code::StackNotFound, format!("{root} is not deployed"))
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
         // The resources can be listed without their paths.
         let revision = self.revision_of(root, &records).await.ok().and_then(std::result::Result::ok);
         let paths = revision.map(|revision| revision.construct_paths()).unwrap_or_default();
-        Ok(records.iter().flat_map(|(nested, record)| of_record(root, nested, record, &paths)).collect())
+        Ok(records
+            .iter()
+            .flat_map(|(nested, record)| resources_in_record(root, nested, record, &paths))
+            .collect())
     }
 
     /// Finds the resources of all stacks that have a physical id or an ARN.
@@ -99,7 +102,7 @@ impl Client {
                 return;
             };
             let root = lock_of(&key);
-            let all = of_record(
+            let all = resources_in_record(
                 &root,
                 &StackPath::below(&root, &key).unwrap_or_default(),
                 &record,
@@ -119,7 +122,7 @@ impl Client {
     }
 }
 
-fn of_record(
+fn resources_in_record(
     root: &RecordKey,
     nested: &StackPath,
     record: &Record,

@@ -146,8 +146,9 @@ impl Client {
         let list =
             self.states.list_executions().state_machine_arn(self.machine_called(name)).max_results(most);
         let listed = list.set_status_filter(status).send().await;
-        let listed = listed
-            .map_err(|error| self.explain(Failure::of(&error), &format!("list the runs of `{name}`")))?;
+        let listed = listed.map_err(|error| {
+            self.explain(Failure::from_sdk(&error), &format!("list the runs of `{name}`"))
+        })?;
         let executions = listed.executions.into_iter().map(|found| Execution {
             machine,
             status: found.status.as_str().to_owned(),
@@ -195,7 +196,7 @@ impl Client {
         // With a name, a request that the SDK repeats starts no second run.
         let name = uuid::Uuid::new_v4().to_string();
         let start = self.states.start_execution().state_machine_arn(&arn).name(&name);
-        match start.input(input.to_string()).send().await.map_err(|error| Failure::of(&error)) {
+        match start.input(input.to_string()).send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(started) => Ok(started.execution_arn),
             // The run of the first request has ended already.
             Err(failure) if failure.code == "ExecutionAlreadyExists" => {
@@ -208,8 +209,8 @@ impl Client {
     pub(crate) async fn definition(&self, machine: &str) -> Result<String> {
         let described =
             self.states.describe_state_machine().state_machine_arn(self.machine_called(machine)).send().await;
-        let described =
-            described.map_err(|error| self.explain(Failure::of(&error), &format!("describe `{machine}`")))?;
+        let described = described
+            .map_err(|error| self.explain(Failure::from_sdk(&error), &format!("describe `{machine}`")))?;
         Ok(described.definition)
     }
 
@@ -273,7 +274,7 @@ impl Client {
     pub async fn describe(&self, execution: &str) -> Result<Outcome> {
         let seen = self.states.describe_execution().execution_arn(execution).send().await;
         let seen =
-            seen.map_err(|error| Error::of_sdk(&error, &format!("describe the execution `{execution}`")))?;
+            seen.map_err(|error| Error::from_sdk(&error, &format!("describe the execution `{execution}`")))?;
         let status = seen.status.as_str().to_owned();
         let parse = |text: Option<String>| {
             text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or(Value::Null)
@@ -286,7 +287,7 @@ impl Client {
                     Error::new(&code, "the run was stopped before it finished").hint(AFTER_STOP)
                 }
                 Some(cause) if cause.starts_with(STOPPED_BY) => Error::new(&code, cause).hint(AFTER_STOP),
-                cause => of_cause(code, cause.unwrap_or_default()),
+                cause => error_from_cause(code, cause.unwrap_or_default()),
             }
         });
         Ok(Outcome { status, input: parse(seen.input), output: parse(seen.output), error })
@@ -300,7 +301,7 @@ impl Client {
         let history = self.states.get_execution_history().execution_arn(execution).reverse_order(true);
         let events = history.max_results(100).include_execution_data(false).send().await;
         let events =
-            events.map_err(|error| Error::of_sdk(&error, &format!("read the history of `{execution}`")))?;
+            events.map_err(|error| Error::from_sdk(&error, &format!("read the history of `{execution}`")))?;
         let entered = events.events.into_iter().find_map(|event| event.state_entered_event_details);
         Ok(entered.map(|entered| entered.name))
     }
@@ -314,7 +315,7 @@ impl Client {
         let stopped = self.states.stop_execution().execution_arn(execution).cause(cause).send().await;
         match stopped {
             Err(error) if !matches!(self.poll(execution).await, Ok(Some(_))) => {
-                Err(Error::of_sdk(&error, &format!("stop the execution `{execution}`")))
+                Err(Error::from_sdk(&error, &format!("stop the execution `{execution}`")))
             }
             _ => Ok(()),
         }
@@ -323,7 +324,7 @@ impl Client {
 
 /// Reads the cause with which an execution or a function of cdkd has failed. If something else has failed, the cause is
 /// plain text.
-pub(crate) fn of_cause(code: String, cause: String) -> Error {
+pub(crate) fn error_from_cause(code: String, cause: String) -> Error {
     match serde_json::from_str::<Cause>(&cause) {
         Ok(cause) => Cause { code, ..cause }.into(),
         Err(_) => Error::new(&code, cause),
@@ -337,10 +338,10 @@ mod tests {
     #[test]
     fn a_cause_is_read_as_cdkd_or_another_has_written_it() {
         let own = r#"{"code":"StackLocked","message":"m","hint":"h","details":{"stack":"Web"}}"#;
-        let error = of_cause("StackLocked".into(), own.into());
+        let error = error_from_cause("StackLocked".into(), own.into());
         assert_eq!((error.message.as_str(), error.hint.as_deref()), ("m", Some("h")));
         assert_eq!(error.details["stack"], "Web");
-        let foreign = of_cause("States.Timeout".into(), "no answer".into());
+        let foreign = error_from_cause("States.Timeout".into(), "no answer".into());
         assert_eq!(foreign.to_string(), "States.Timeout: no answer");
     }
 }

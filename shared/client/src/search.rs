@@ -50,7 +50,7 @@ impl Search<'_> {
         let doing = format!("search the bucket `{bucket}`");
         let mut list = s3.list_object_versions().bucket(bucket).prefix(prefix);
         loop {
-            let page = list.clone().send().await.map_err(|error| Error::of_sdk(&error, &doing))?;
+            let page = list.clone().send().await.map_err(|error| Error::from_sdk(&error, &doing))?;
             for version in page.versions() {
                 if version.last_modified().is_some_and(|time| time.secs() < self.since) {
                     continue;
@@ -66,10 +66,13 @@ impl Search<'_> {
                     Ok(object) => object.body.collect().await,
                     // A run has deleted the object since it was listed.
                     Err(error) if is_missing(&error) => continue,
-                    Err(error) => return Err(Error::of_sdk(&error, &doing)),
+                    Err(error) => return Err(Error::from_sdk(&error, &doing)),
                 };
                 let body = body.map_err(|error| {
-                    Error::of(cdkd_core::Code::ServiceUnavailable, format!("could not {doing}: {error}"))
+                    Error::with_code(
+                        cdkd_core::Code::ServiceUnavailable,
+                        format!("could not {doing}: {error}"),
+                    )
                 })?;
                 if self.secret.is_in(body.into_bytes()) {
                     self.places.push(format!("s3://{bucket}/{key}"));
@@ -114,7 +117,8 @@ impl Search<'_> {
         loop {
             let page =
                 cdkd_http::json(&self.client.config, &self.client.region, service, operation, &input).await;
-            let page = page.map_err(|failure| Error::of_failure(failure, &format!("call `{operation}`")))?;
+            let page =
+                page.map_err(|failure| Error::from_failure(failure, &format!("call `{operation}`")))?;
             let next = page["nextToken"].clone();
             pages.push(page);
             if next.is_null() {

@@ -23,8 +23,9 @@ impl Client {
     /// # Errors
     /// Fails with `SecretNotFound` if the record has only a mask, or if the secret lacks the key, and if AWS refuses.
     pub async fn read_secret(&self, secret: &Secret, region: &Region) -> Result<String> {
-        let not_found =
-            |why: &str| Error::of(Code::SecretNotFound, format!("the secret `{}` {why}", secret.token));
+        let not_found = |why: &str| {
+            Error::with_code(Code::SecretNotFound, format!("the secret `{}` {why}", secret.token))
+        };
         let tokens = find_all(&secret.token);
         let token = tokens.first().ok_or_else(|| {
             not_found("is masked, so its value cannot be read; give the code the ARN of a secret instead")
@@ -44,7 +45,7 @@ impl Client {
         let call = async |service: &'static str, action: &str, mut input: Value| {
             input.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
             let response = cdkd_http::json(&self.config, &region, service, action, &input).await;
-            response.map_err(|failure| Error::of_failure(failure, &format!("read `{}`", secret.token)))
+            response.map_err(|failure| Error::from_failure(failure, &format!("read `{}`", secret.token)))
         };
         let value = match reference {
             Reference::SecretsManager { id, key, stage, version } => {
@@ -77,7 +78,7 @@ impl Client {
     /// # Errors
     /// Fails with `SecretNotFound` if the resource does not return it, and if AWS refuses.
     pub async fn read_generated_secret(&self, secret: &Secret, region: &Region) -> Result<String> {
-        let not_found = |why: &str| Error::of(Code::SecretNotFound, format!("the secret {why}"));
+        let not_found = |why: &str| Error::with_code(Code::SecretNotFound, format!("the secret {why}"));
         let of_aws = secret
             .minted
             .as_ref()
@@ -99,7 +100,7 @@ impl Client {
             if let Some(hidden) = hidden {
                 failure.message = hidden.conceal(&failure.message);
             }
-            Error::of_failure(failure, &doing)
+            Error::from_failure(failure, &doing)
         };
         let identifier = match hidden {
             Some(hidden) => self.find_identifier(type_name, hidden, &region).await.map_err(failed)?,
@@ -177,7 +178,7 @@ impl Client {
                 .await;
         response
             .map(drop)
-            .map_err(|failure| Error::of_failure(failure, &format!("delete the unused secret `{name}`")))
+            .map_err(|failure| Error::from_failure(failure, &format!("delete the unused secret `{name}`")))
     }
 
     /// Returns the credentials with which this client signs its requests.
@@ -186,7 +187,7 @@ impl Client {
     /// Fails with `NoCredentials`.
     pub async fn credentials(&self) -> Result<Credentials> {
         let missing = || {
-            Error::of(Code::NoCredentials, "your AWS credentials are no longer available").hint(
+            Error::with_code(Code::NoCredentials, "your AWS credentials are no longer available").hint(
                 "sign in again, \
             and repeat the command",
             )

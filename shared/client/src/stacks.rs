@@ -144,7 +144,7 @@ impl Client {
             several => {
                 let regions: Vec<&str> = several.iter().map(|key| key.region.as_str()).collect();
                 let message = format!("`{name}` is deployed in {}", regions.join(", "));
-                Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"))
+                Err(Error::with_code(Code::AmbiguousStack, message).hint("add `--region`"))
             }
         }
     }
@@ -329,7 +329,8 @@ impl Client {
         let mut pages = list.expected_bucket_owner(&self.account).into_paginator().send();
         let mut times = BTreeMap::new();
         while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| Error::of_sdk(&error, &format!("list `{}`", storage.bucket)))?;
+            let page =
+                page.map_err(|error| Error::from_sdk(&error, &format!("list `{}`", storage.bucket)))?;
             times.extend(page.contents.unwrap_or_default().into_iter().filter_map(|object| {
                 Some((object.key?, object.last_modified.map_or(0, |time| time.secs())))
             }));
@@ -366,12 +367,12 @@ impl Client {
             (None, Ok(_)) => Ok(self.region.clone()),
             (None, Err(error)) => {
                 let doing = format!("look for the state bucket `{bucket}`");
-                Err(match Failure::of(&error) {
+                Err(match Failure::from_sdk(&error) {
                     Failure { status: Some(404), code, .. } => {
                         Error::new(&code, format!("the state bucket `{bucket}` does not exist"))
                             .hint(without_state_bucket())
                     }
-                    _ => Error::of_sdk(&error, &doing),
+                    _ => Error::from_sdk(&error, &doing),
                 })
             }
         }
@@ -379,7 +380,7 @@ impl Client {
 }
 
 fn not_found(message: String) -> Error {
-    Error::of(Code::StackNotFound, message).hint(format!("{} lists all stacks", NextCommand::status()))
+    Error::with_code(Code::StackNotFound, message).hint(format!("{} lists all stacks", NextCommand::status()))
 }
 
 /// Returns the stack whose record or lock is at a place. A stack that is deployed for the first time may have only a lock.

@@ -27,7 +27,7 @@ use serde_json::Value;
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::package::unusable;
-use crate::session::time_limits::of_upload;
+use crate::session::time_limits::for_upload;
 
 /// How well archives are compressed, from 1 to 9.
 const LEVEL: u32 = 6;
@@ -222,7 +222,7 @@ impl Assembly {
         let artifacts = manifest["artifacts"].as_object().into_iter().flatten();
         let stacks = artifacts.filter(|(_, artifact)| artifact["type"] == "aws:cloudformation:stack");
         let stacks: BTreeSet<&str> = stacks.map(|(id, _)| id.as_str()).collect();
-        let app = Digest::of(stacks.into_iter().collect::<Vec<_>>().join("/").as_bytes()).to_string();
+        let app = Digest::compute(stacks.into_iter().collect::<Vec<_>>().join("/").as_bytes()).to_string();
         Ok(Self { files, app: app.chars().take(16).collect() })
     }
 
@@ -231,7 +231,7 @@ impl Assembly {
         let files = self.files.iter();
         let files =
             files.map(|(name, File { mode, size, crc, .. })| format!("{name}\0{mode}\0{size}\0{crc}\n"));
-        format!("{}/{}.zip", self.app, Digest::of(files.collect::<String>().as_bytes()))
+        format!("{}/{}.zip", self.app, Digest::compute(files.collect::<String>().as_bytes()))
     }
 
     fn size(&self) -> u64 {
@@ -413,7 +413,7 @@ impl Client {
 
     /// Returns the address to which [`Client::upload_zip`] uploads an archive.
     pub fn address_of_zip(&self, zip: &[u8]) -> String {
-        format!("s3://{}/{}.zip", self.bucket("uploads"), Digest::of(zip))
+        format!("s3://{}/{}.zip", self.bucket("uploads"), Digest::compute(zip))
     }
 
     /// Does the same as [`Client::upload_zip`] below a prefix of the bucket, and reports its progress.
@@ -427,7 +427,7 @@ impl Client {
         report: OnProgress<'_>,
     ) -> Result<String> {
         let bucket = self.bucket("uploads");
-        let key = format!("{prefix}{}.zip", Digest::of(&zip));
+        let key = format!("{prefix}{}.zip", Digest::compute(&zip));
         self.put(&bucket, &key, Box::new(Cursor::new(zip)), report).await?;
         Ok(format!("s3://{bucket}/{key}"))
     }
@@ -446,10 +446,11 @@ impl Client {
         report("uploading", 0, size);
         let put = self.s3.put_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
         let whole = body.next_part()?;
-        let limits = of_upload(whole.len());
+        let limits = for_upload(whole.len());
         let sent = put.body(ByteStream::from(whole)).customize().config_override(limits).send().await;
-        sent.map(drop)
-            .map_err(|error| self.explain(Failure::of(&error), &format!("upload the assembly to `{bucket}`")))
+        sent.map(drop).map_err(|error| {
+            self.explain(Failure::from_sdk(&error), &format!("upload the assembly to `{bucket}`"))
+        })
     }
 
     /// Returns the newest archive of an app: its key, its directory, and where that begins.
@@ -483,8 +484,10 @@ impl Client {
         let doing = &format!("upload the assembly to `{bucket}`");
         let create = self.s3.create_multipart_upload().bucket(bucket).key(key);
         let upload = create.expected_bucket_owner(&self.account).send().await;
-        let id =
-            &upload.map_err(|error| self.explain(Failure::of(&error), doing))?.upload_id.unwrap_or_default();
+        let id = &upload
+            .map_err(|error| self.explain(Failure::from_sdk(&error), doing))?
+            .upload_id
+            .unwrap_or_default();
 
         let part = |number, e_tag| CompletedPart::builder().part_number(number).set_e_tag(e_tag).build();
         let copied = async {
@@ -493,7 +496,7 @@ impl Client {
             let copy = copy
                 .copy_source(format!("{bucket}/{earlier}"))
                 .copy_source_range(format!("bytes=0-{}", length.saturating_sub(1)));
-            let copied = copy.send().await.map_err(|error| Error::of_sdk(&error, doing))?;
+            let copied = copy.send().await.map_err(|error| Error::from_sdk(&error, doing))?;
             Ok(Some(part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
         };
 
@@ -511,10 +514,10 @@ impl Client {
                 let response = request
                     .body(piece)
                     .customize()
-                    .config_override(of_upload(length))
+                    .config_override(for_upload(length))
                     .send()
                     .await
-                    .map_err(|error| Error::of_sdk(&error, doing))?;
+                    .map_err(|error| Error::from_sdk(&error, doing))?;
                 Ok::<_, Error>((part(number, response.e_tag), length))
             }
         });
@@ -528,7 +531,7 @@ impl Client {
             CompletedMultipartUpload::builder().set_parts(Some(copied.into_iter().chain(uploaded).collect()));
         let complete = self.s3.complete_multipart_upload().bucket(bucket).key(key).upload_id(id);
         let done = complete.multipart_upload(parts.build()).send().await;
-        done.map(drop).map_err(|error| Error::of_sdk(&error, doing))
+        done.map(drop).map_err(|error| Error::from_sdk(&error, doing))
     }
 }
 

@@ -3,11 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
+
 use crate::address::ResourceAddress;
+use crate::assembly::input::DeployInput;
+use crate::digest::Digest;
 use crate::name::PhysicalId;
+use crate::release::Deployed;
 use crate::revision::history::RunKind;
+use crate::run::rollback::target::NamedStacks;
 use crate::state::{Deploy, Record, ResourceState};
 use crate::timestamp::Timestamp;
+use crate::value::Secret;
 
 /// The earlier name of [`RunKind`].
 pub type Occasion = RunKind;
@@ -24,6 +31,35 @@ pub mod plan {
 pub mod planning {
     pub use crate::run::rollback;
     pub use crate::run::rollback as going_back;
+}
+
+impl Digest {
+    #[deprecated = "use `compute`"]
+    pub fn of(bytes: &[u8]) -> Self {
+        Self::compute(bytes)
+    }
+}
+
+impl Deployed {
+    #[deprecated = "use `from_template`"]
+    pub fn of_template(template: &Value) -> Option<Self> {
+        Self::from_template(template)
+    }
+}
+
+impl NamedStacks {
+    #[deprecated = "use `from_input`"]
+    pub fn of(input: &DeployInput) -> Self {
+        Self::from_input(input)
+    }
+}
+
+impl Secret {
+    #[deprecated = "use `located_in`"]
+    #[must_use]
+    pub fn of(self, account: Option<&str>, region: &str) -> Self {
+        self.located_in(account, region)
+    }
 }
 
 impl ResourceState {

@@ -689,7 +689,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_results_a_retryable_error_comes_alone() {
+    fn a_retryable_error_comes_without_the_other_errors() {
         let of = |codes: &[Code]| {
             let results = codes.iter().map(|code| Err(Error::new(*code, code.name())));
             Error::collect::<()>(results).unwrap_err()

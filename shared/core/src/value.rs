@@ -74,7 +74,7 @@ impl Secret {
 
     /// Sets the account and region, unless they are set already.
     #[must_use]
-    pub fn of(mut self, account: Option<&str>, region: &str) -> Self {
+    pub fn located_in(mut self, account: Option<&str>, region: &str) -> Self {
         if self.account.is_none() {
             self.account = account.map(str::to_owned);
         }
@@ -137,7 +137,7 @@ impl Text {
     }
 
     /// Creates a string of which nothing is known.
-    pub fn of_unknown(reason: Reason) -> Self {
+    pub fn from_unknown(reason: Reason) -> Self {
         Self(vec![Piece::Unknown(reason)])
     }
 
@@ -318,7 +318,7 @@ impl Node {
             Node::Text(text) => Some(text.clone()),
             Node::Bool(flag) => Some(Text::plain(flag.to_string())),
             Node::Number(number) => Some(Text::plain(number.to_string())),
-            Node::Unknown(reason) => Some(Text::of_unknown(reason.clone())),
+            Node::Unknown(reason) => Some(Text::from_unknown(reason.clone())),
             Node::Null | Node::NoValue | Node::List(_) | Node::Map(_) => None,
         }
     }
@@ -632,7 +632,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn secret(token: &str) -> Piece {
-        Piece::Secret(Secret::own(token).of(None, "eu-west-1"))
+        Piece::Secret(Secret::own(token).located_in(None, "eu-west-1"))
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl Failure {
     }
 
     /// Reads status, code and message from an error of the SDK.
-    pub fn of<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Self {
+    pub fn from_sdk<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Self {
         match error {
             SdkError::ServiceError(context) => Self::new(
                 context.raw().status().as_u16(),

@@ -177,7 +177,7 @@ pub async fn send(
     }
 
     operation.build().invoke(request).await.map_err(|error| {
-        let failure = Failure::of(&error);
+        let failure = Failure::from_sdk(&error);
         if lost.0.load(Ordering::Relaxed) { failure.after_lost_response() } else { failure }
     })
 }

@@ -19,7 +19,7 @@ pub struct Stack {
 impl Stack {
     /// Creates a stack for any account and region.
     pub fn new(name: &str, template: &Value) -> Self {
-        Self::of_text(name, &template.to_string())
+        Self::from_text(name, &template.to_string())
     }
 
     /// Creates a stack whose template has only these resources.
@@ -28,7 +28,7 @@ impl Stack {
     }
 
     /// Creates a stack with any text as its template.
-    pub fn of_text(name: &str, template: &str) -> Self {
+    pub fn from_text(name: &str, template: &str) -> Self {
         Self {
             name: name.to_owned(),
             template: template.as_bytes().to_vec(),

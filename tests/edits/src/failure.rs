@@ -84,7 +84,7 @@ impl FailingStacks {
     ) -> Result<Vec<&'a str>> {
         let folder = account.folder().join("failing.out");
         let _earlier = fs::remove_dir_all(&folder);
-        let mut assembly = Archive::of_folder(&commit.assembly).map_err(|error| error.to_string())?;
+        let mut assembly = Archive::from_folder(&commit.assembly).map_err(|error| error.to_string())?;
         for path in &self.0 {
             let mut template = read_json(&commit.assembly.join(path))?;
             add_end(&mut template);

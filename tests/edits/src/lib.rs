@@ -53,7 +53,7 @@ pub struct Report {
 /// Lets several teams deploy a history at the same time, each in an account of its own. A team takes its ways in turns.
 /// `tell` gets the result of each commit at once.
 pub fn play(history: &History, teams: &[Vec<Way>], tell: &(dyn Fn(&str) + Sync)) -> Vec<Report> {
-    let references = References::of(history);
+    let references = References::from_history(history);
     thread::scope(|scope| {
         scope.spawn(|| {
             // No team may wait for ever.

@@ -16,7 +16,7 @@ pub struct References<'a> {
 }
 
 impl<'a> References<'a> {
-    pub fn of(history: &'a History) -> Self {
+    pub fn from_history(history: &'a History) -> Self {
         let of_commits = history.commits.iter().map(|_| OnceLock::new()).collect();
         Self { history, of_commits }
     }

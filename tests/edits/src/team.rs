@@ -246,7 +246,7 @@ impl Team {
             }
         }
         let shown = self.account.newest_plan()?;
-        let plan = Plan::of(&shown).without_leftovers(&self.leftovers);
+        let plan = Plan::from_stacks(&shown).without_leftovers(&self.leftovers);
         let mut faults = Vec::from_iter(hotfix::check_plan(&shown, &commit.hotfixed).err());
         if !was_refused && (must_be_refused || plan.losses().next().is_some()) {
             faults.push("nothing has stopped a deploy that loses data or an export in use".to_owned());

@@ -94,10 +94,10 @@ impl Work {
         M: Machine + Clone + Debug + Send + Sync + 'static,
         M::Output: Into<Output>,
     {
-        Self::of(machine.advance(now, Vec::new()))
+        Self::from_stepped(machine.advance(now, Vec::new()))
     }
 
-    fn of(stepped: Stepped) -> Far {
+    fn from_stepped(stepped: Stepped) -> Far {
         match stepped {
             Stepped::Go(machine, asked) => Far::Working(Self { machine, asked, responses: Vec::new() }),
             Stepped::End(end) => Far::Ended(end),
@@ -116,6 +116,6 @@ impl Work {
         if self.responses.len() < self.asked.len() {
             return Far::Working(self);
         }
-        Self::of(self.machine.advance(now, self.responses))
+        Self::from_stepped(self.machine.advance(now, self.responses))
     }
 }

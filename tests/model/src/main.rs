@@ -18,7 +18,7 @@ fn main() -> ExitCode {
     let disturbed = |scene: &Scene, (deaths, stops, losses)| Scene { deaths, stops, losses, ..scene.clone() };
     // The large scenes take longest, so they go first.
     let more = scenes::large().into_iter().flat_map(|scene| large.map(|by| disturbed(&scene, by)));
-    let all = scenes::all().into_iter().chain(scenes::of_two_stacks());
+    let all = scenes::all().into_iter().chain(scenes::with_two_stacks());
     let all = all.flat_map(|scene| small.map(|by| disturbed(&scene, by)));
     let scenes = Mutex::new(more.chain(all).collect::<Vec<_>>().into_iter());
     let failed = AtomicBool::new(false);

@@ -280,7 +280,7 @@ pub fn all() -> Vec<Scene> {
 }
 
 /// Returns the scenes in which one run works on two stacks. With a death they have tens of thousands of states.
-pub fn of_two_stacks() -> Vec<Scene> {
+pub fn with_two_stacks() -> Vec<Scene> {
     [held(), replaced_in_a_run(), superseded(), followed()].into()
 }
 

@@ -163,7 +163,7 @@ impl Scene {
                     .world
                     .records
                     .iter()
-                    .map(|(key, record)| (key, RecordReferences::of(record)))
+                    .map(|(key, record)| (key, RecordReferences::from_record(record)))
                     .collect();
                 let found =
                     scan::consumers(&key, None, extracts.iter().map(|(key, extract)| (*key, Ok(extract))))

@@ -157,8 +157,11 @@ where
                 Some(record) => Seen::Now(Box::new((**record).clone())),
             }),
             Effect::CheckOwners { own, names, dropped } => {
-                let extracts: Vec<_> =
-                    world.records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+                let extracts: Vec<_> = world
+                    .records
+                    .iter()
+                    .map(|(key, record)| (key, RecordReferences::from_record(record)))
+                    .collect();
                 let records = extracts.iter().map(|(key, extract)| (*key, extract));
                 conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
@@ -172,7 +175,9 @@ where
                     return None;
                 };
                 if let Some(key) = listed.pop() {
-                    read.extend(world.records.get(&key).map(|record| (key, RecordReferences::of(record))));
+                    read.extend(
+                        world.records.get(&key).map(|record| (key, RecordReferences::from_record(record))),
+                    );
                     return None;
                 }
                 let found = scan::consumers(

@@ -22,7 +22,7 @@ fn holds(scenes: Vec<Scene>, deaths: u8, stops: u8, losses: u8) {
 #[test]
 fn in_every_order_every_property_holds() {
     holds(scenes::all(), 0, 0, 0);
-    holds(scenes::of_two_stacks(), 0, 0, 0);
+    holds(scenes::with_two_stacks(), 0, 0, 0);
     holds(scenes::large(), 0, 0, 0);
 }
 
@@ -34,13 +34,13 @@ fn with_a_death_after_any_request() {
 #[test]
 fn with_a_stop_after_any_request() {
     holds(scenes::all(), 0, 1, 0);
-    holds(scenes::of_two_stacks(), 0, 1, 0);
+    holds(scenes::with_two_stacks(), 0, 1, 0);
 }
 
 #[test]
 fn with_an_answer_lost_of_any_write() {
     holds(scenes::all(), 0, 0, 1);
-    holds(scenes::of_two_stacks(), 0, 0, 1);
+    holds(scenes::with_two_stacks(), 0, 0, 1);
 }
 
 /// Returns the name of a scene that shows why a safeguard is needed.
@@ -69,7 +69,7 @@ fn shown_by(safeguard: Safeguard) -> &'static str {
 #[test]
 fn each_safeguard_switched_off_breaks_a_property() {
     for safeguard in Safeguard::ALL {
-        let mut scenes = scenes::all().into_iter().chain(scenes::of_two_stacks());
+        let mut scenes = scenes::all().into_iter().chain(scenes::with_two_stacks());
         let scene = scenes.find(|scene| scene.name == shown_by(safeguard)).unwrap();
         let mut searches = [(0, 0), (1, 0), (0, 1)].into_iter().map(|how| (how, scene.clone()));
         let fault = searches.find_map(|((stops, losses), scene)| {

@@ -221,7 +221,7 @@ fn check_assembly(input: &[u8]) {
 fn check_template(input: &[u8]) {
     let plan_and_deploy = || -> Result<()> {
         let key = key()?;
-        let offline = OfflineStack::of_template(&key, input)?;
+        let offline = OfflineStack::from_template(&key, input)?;
         let empty = Record::new(&key);
         let plan = offline.plan(&empty)?;
         assert_eq!(offline.plan(&empty)?.shown, plan.shown);
@@ -250,7 +250,7 @@ fn check_dynamic_references(text: &str) {
     }
     let _ = reference::check(text);
     for node in [Node::Text(pieces.clone()), Node::text(text)] {
-        let Ok((value, placeholders)) = SecretPlaceholders::of(&node) else {
+        let Ok((value, placeholders)) = SecretPlaceholders::substitute(&node) else {
             panic!("the string has no unknown parts")
         };
         assert_eq!(placeholders.node(&value), node);
@@ -292,7 +292,7 @@ fn check_record(input: &[u8]) {
             record.pending_deletes(),
             record.deploy(),
         );
-        let _ = cdkd_core::references::imports::Reads::of(record);
+        let _ = cdkd_core::references::imports::Reads::from_record(record);
         rows.len()
     };
     let rows = read_everything(&read);
@@ -508,7 +508,7 @@ mod tests {
     fn the_template_with_all_features_is_valid() {
         let document = template_with_all_features().to_string();
         let key = key().unwrap();
-        let offline = OfflineStack::of_template(&key, document.as_bytes()).unwrap();
+        let offline = OfflineStack::from_template(&key, document.as_bytes()).unwrap();
         assert_eq!(offline.plan(&Record::new(&key)).unwrap().plan.steps().count(), 3);
     }
 }

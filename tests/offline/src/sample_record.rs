@@ -51,7 +51,7 @@ impl OfflineStack {
                 } else {
                     let schema = provider::schema_of(&resource.type_name)?;
                     let (body, placeholders) =
-                        SecretPlaceholders::of(&node).map_err(|_| unexpected_unknown(id))?;
+                        SecretPlaceholders::substitute(&node).map_err(|_| unexpected_unknown(id))?;
                     let mut body =
                         stack_plan::with_stack_tags(&schema, body, &tree.tags(&id.stack(), known)?);
                     schema::coerce(&schema, &mut body);

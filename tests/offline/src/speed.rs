@@ -87,11 +87,11 @@ pub fn template(resources: usize, round: usize) -> Value {
 
 /// Parses a template and plans its deploy.
 fn plan(template: &[u8], record: &Record) -> Result<Planned> {
-    OfflineStack::of_template(&key()?, template)?.plan(record)
+    OfflineStack::from_template(&key()?, template)?.plan(record)
 }
 
 fn sample_record(template: &[u8]) -> Result<Record> {
-    OfflineStack::of_template(&key()?, template)?.sample_record()
+    OfflineStack::from_template(&key()?, template)?.sample_record()
 }
 
 /// Measures plans and returns these fields:

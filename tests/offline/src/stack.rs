@@ -45,7 +45,7 @@ impl OfflineStack {
     ///
     /// # Errors
     /// Returns the errors of the template and its nested templates.
-    pub fn of(stack: &SelectedStack) -> Result<Self> {
+    pub fn from_selected(stack: &SelectedStack) -> Result<Self> {
         let mut config = StackConfig::new(&stack.key());
         config.tags = stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
         config.notification_arns.clone_from(&stack.notification_arns);
@@ -69,7 +69,7 @@ impl OfflineStack {
     ///
     /// # Errors
     /// Returns the errors of the template.
-    pub fn of_template(key: &RecordKey, template: &[u8]) -> Result<Self> {
+    pub fn from_template(key: &RecordKey, template: &[u8]) -> Result<Self> {
         let inputs = StackInputs::new(StackConfig::new(key), [(StackPath::ROOT, template.to_vec())].into())?;
         Self::new(inputs, &"123456789012".parse()?)
     }

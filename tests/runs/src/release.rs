@@ -52,7 +52,7 @@ async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
     }
     for need in plans
         .iter()
-        .filter_map(|plan| Deployed::of_template(&plan.template))
+        .filter_map(|plan| Deployed::from_template(&plan.template))
         .flat_map(|deployed| deployed.needs)
     {
         if !keys.contains(&need) && client.record(&need).await.is_ok() {

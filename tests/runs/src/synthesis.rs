@@ -48,7 +48,7 @@ fn content_of(layer: &Resource) -> Vec<u8> {
 
 /// Returns the key of the asset of a layer.
 pub fn asset_of(layer: &Resource) -> String {
-    format!("{}.zip", Digest::of(&content_of(layer)))
+    format!("{}.zip", Digest::compute(&content_of(layer)))
 }
 
 /// The templates of a stack.
@@ -69,7 +69,7 @@ impl<'s> Templates<'s> {
         let mut templates = Self { stack, root, nested: Value::Null, given: json!({}) };
         for (slot, resource) in &stack.resources {
             let definition = templates.resource(resource, is_nested(*slot));
-            templates.of(is_nested(*slot))["Resources"][resource.logical_id(*slot)] = definition;
+            templates.template_mut(is_nested(*slot))["Resources"][resource.logical_id(*slot)] = definition;
             if resource.kind == Kind::Function {
                 templates.add_alias(*slot, resource);
             }
@@ -86,7 +86,7 @@ impl<'s> Templates<'s> {
         }
         for (name, export) in &stack.exports {
             let output = json!({ "Value": templates.value(&export.value, export.is_nested), "Export": { "Name": name } });
-            templates.of(export.is_nested)["Outputs"][format!("Export{name}")] = output;
+            templates.template_mut(export.is_nested)["Outputs"][format!("Export{name}")] = output;
         }
         if stack.has_nested() {
             let key = format!("/{CDK_BUCKET}/{}", templates.nested_key());
@@ -121,10 +121,10 @@ impl<'s> Templates<'s> {
     pub fn nested_key(&self) -> String {
         let content =
             if self.stack.has_macro { macros::unexpanded(&self.nested) } else { self.nested.to_string() };
-        format!("{}.json", Digest::of(content.as_bytes()))
+        format!("{}.json", Digest::compute(content.as_bytes()))
     }
 
-    const fn of(&mut self, is_nested: bool) -> &mut Value {
+    const fn template_mut(&mut self, is_nested: bool) -> &mut Value {
         if is_nested { &mut self.nested } else { &mut self.root }
     }
 
@@ -142,7 +142,7 @@ impl<'s> Templates<'s> {
             self.stack.resources.iter().filter(|(_, resource)| resource.kind == Kind::Custom)
         {
             let id = resource.logical_id(*slot);
-            self.of(is_nested(*slot))["Outputs"][format!("{id}Receipt")] =
+            self.template_mut(is_nested(*slot))["Outputs"][format!("{id}Receipt")] =
                 json!({ "Value": { "Fn::GetAtt": [id, "Receipt"] } });
         }
     }
@@ -150,7 +150,7 @@ impl<'s> Templates<'s> {
     fn add_alias(&mut self, slot: Slot, function: &Resource) {
         let id = function.logical_id(slot);
         let version = id.clone() + &function.version_suffix();
-        let resources = &mut self.of(is_nested(slot))["Resources"];
+        let resources = &mut self.template_mut(is_nested(slot))["Resources"];
         resources[&version] =
             json!({ "Type": cloud::VERSION, "Properties": { "FunctionName": { "Ref": id } } });
         resources[id.clone() + ALIAS_SUFFIX] = json!({ "Type": ALIAS, "Properties": {

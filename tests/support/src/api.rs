@@ -166,7 +166,7 @@ impl Api {
 
     /// Returns a client that is the root user of another account. An account has twelve digits.
     #[must_use]
-    pub fn of_account(&self, account: &str) -> Self {
+    pub fn for_account(&self, account: &str) -> Self {
         Self { account: account.to_owned(), ..self.clone() }
     }
 
@@ -174,7 +174,7 @@ impl Api {
     ///
     /// # Errors
     /// Returns the errors of IAM.
-    pub fn of_user(&self, name: &str, policy: &Value) -> Result<Self> {
+    pub fn for_user(&self, name: &str, policy: &Value) -> Result<Self> {
         let policy = policy.to_string();
         self.query(Query::Iam, "CreateUser", &[("UserName", name)])?;
         let document = [("UserName", name), ("PolicyName", "rights"), ("PolicyDocument", &policy)];

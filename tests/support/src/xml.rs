@@ -15,17 +15,17 @@ impl Xml {
     pub fn parse(text: &str) -> Result<Self> {
         let document = roxmltree::Document::parse(text)
             .map_err(|error| Error::other(format!("an answer is not XML ({error}): {text}")))?;
-        Ok(Self::of(document.root_element()))
+        Ok(Self::from_node(document.root_element()))
     }
 
-    fn of(node: roxmltree::Node<'_, '_>) -> Self {
+    fn from_node(node: roxmltree::Node<'_, '_>) -> Self {
         Self {
             name: node.tag_name().name().to_owned(),
             text: node
                 .children()
                 .filter_map(|child| if child.is_text() { child.text() } else { None })
                 .collect(),
-            children: node.children().filter(roxmltree::Node::is_element).map(Self::of).collect(),
+            children: node.children().filter(roxmltree::Node::is_element).map(Self::from_node).collect(),
         }
     }
 

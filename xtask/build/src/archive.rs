@@ -10,7 +10,7 @@ use crate::{Result, at, npm_tarballs, workspace};
 /// Builds `cdkdctl`, and packs it with the package in a folder. Returns the path of the archive. The npm packages with the
 /// same contents are in `target/npm`.
 pub fn distribution_archive(package: &Path) -> Result<PathBuf> {
-    let files = cdkd_archive::Archive::of_folder(package)?;
+    let files = cdkd_archive::Archive::from_folder(package)?;
     let mut cargo = workspace::cargo();
     cargo.args(["build", "--profile=command", "--locked", "--package=cdkd-client", "--bin=cdkdctl"]);
     let program = workspace::executables(&mut cargo)?.pop().ok_or("cargo built no `cdkdctl`")?.path;

@@ -29,7 +29,7 @@ const X86: Architecture = Architecture { name: "x86_64", triple: "x86_64-unknown
 impl Architecture {
     pub const OF_HOST: Self = if cfg!(target_arch = "aarch64") { ARM } else { X86 };
 
-    pub fn of_triple(triple: &str) -> Result<Self> {
+    pub fn from_triple(triple: &str) -> Result<Self> {
         let found = [ARM, X86].into_iter().find(|known| known.triple == triple);
         found.ok_or_else(|| format!("Lambda runs `{}` and `{}`, and not `{triple}`", ARM.triple, X86.triple))
     }
@@ -123,6 +123,6 @@ mod tests {
         ] {
             assert!(ARM.check(&program).unwrap_err().contains(why), "{why}");
         }
-        assert!(Architecture::of_triple("aarch64-apple-darwin").unwrap_err().contains(ARM.triple));
+        assert!(Architecture::from_triple("aarch64-apple-darwin").unwrap_err().contains(ARM.triple));
     }
 }

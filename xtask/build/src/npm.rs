@@ -29,7 +29,7 @@ pub fn npm_tarballs(program: &Path, package: &Path, out: &Path) -> Result<[PathB
     });
     let binary = json!({ "name": format!("cdkdctl-{os}-{cpu}"), "description": "cdkdctl for one platform", "os": [os], "cpu": [cpu] });
     let functions = json!({ "name": "cdkdctl-functions", "description": "What `cdkdctl install` installs in an account" });
-    let of_package = Archive::of_folder(package)?;
+    let of_package = Archive::from_folder(package)?;
     let add = |files: Archive, (name, content): (&str, &[u8])| {
         files.file(&format!("package/{name}"), content.to_vec())
     };

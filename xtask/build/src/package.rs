@@ -54,7 +54,7 @@ impl Package {
         let quoted = binary.to_string_lossy().replace('\'', r"'\''");
         // With the time in it, each build is new code for an installation.
         let archive = archive(format!("#!/bin/sh\n# {built:?}\nexec '{quoted}'\n").into_bytes())?;
-        Self::of(Architecture::OF_HOST, FUNCTIONS.map(|name| (name, archive.clone())))
+        Self::from_archives(Architecture::OF_HOST, FUNCTIONS.map(|name| (name, archive.clone())))
     }
 
     /// Builds the package for an account, with one small binary for each function.
@@ -69,10 +69,10 @@ impl Package {
             architecture.check(&content).map_err(|why| format!("Lambda cannot start `{name}`: {why}"))?;
             Ok((name, archive(content)?))
         };
-        Self::of(architecture, FUNCTIONS.into_iter().map(pack).collect::<Result<Vec<_>>>()?)
+        Self::from_archives(architecture, FUNCTIONS.into_iter().map(pack).collect::<Result<Vec<_>>>()?)
     }
 
-    fn of(
+    fn from_archives(
         architecture: Architecture,
         archives: impl IntoIterator<Item = (&'static str, Vec<u8>)>,
     ) -> Result<Self> {

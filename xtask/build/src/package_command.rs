@@ -72,7 +72,7 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
     let out = workspace::root().join(arguments.out.unwrap_or_else(|| "target/package".into()));
     if !arguments.reuse {
         let architecture =
-            arguments.target.as_deref().map_or(Ok(Architecture::OF_HOST), Architecture::of_triple)?;
+            arguments.target.as_deref().map_or(Ok(Architecture::OF_HOST), Architecture::from_triple)?;
         write(&if arguments.local { Package::local()? } else { Package::release(architecture)? }, &out)?;
     }
     if arguments.samples || arguments.archive && !arguments.reuse {

@@ -61,7 +61,7 @@ pub fn added_assets(manifest: &Value) -> impl Iterator<Item = &str> {
 
 /// Packs a cloud assembly, with the code that CDK has added to it.
 pub fn assembly(folder: &Path) -> Result<Archive> {
-    let mut archive = Archive::of_folder(folder)?;
+    let mut archive = Archive::from_folder(folder)?;
     let mut added = Vec::new();
     for (name, content) in archive.files().filter(|(name, _)| name.ends_with(".assets.json")) {
         let manifest: Value = serde_json::from_slice(content).unwrap_or_default();
@@ -133,7 +133,7 @@ mod tests {
         let mut templates = 0;
         for (app, variant) in VERIFIED.iter().flat_map(|app| [(app, "cdk.out"), (app, "cdk.out.changed")]) {
             let files =
-                Archive::of_folder(&workspace::root().join("tests/apps").join(app).join(variant)).unwrap();
+                Archive::from_folder(&workspace::root().join("tests/apps").join(app).join(variant)).unwrap();
             for (name, content) in files.files().filter(|(name, _)| name.ends_with(".template.json")) {
                 let template: Value = serde_json::from_slice(content).unwrap();
                 for (id, resource) in template["Resources"].as_object().unwrap() {

@@ -88,7 +88,7 @@ pub fn plan(folder: &Path) -> Result<()> {
 fn steps_of(assembly: &Path) -> cdkd_core::Result<usize> {
     let mut steps = 0;
     for stack in &corpus::stacks_in(assembly)? {
-        let plan = OfflineStack::of(stack)?.plan(&Record::new(&stack.key()))?.plan;
+        let plan = OfflineStack::from_selected(stack)?.plan(&Record::new(&stack.key()))?.plan;
         cdkd_core::Error::all(check_properties(&plan).errors)?;
         steps += plan.steps().count();
     }

@@ -23,8 +23,8 @@ const STEPS: [&str; 4] = ["plan", "deploy", "a failure in one", "destroy"];
 const WRONG: &str = "refused";
 
 pub fn measure() -> Result<Vec<Row>, String> {
-    let (small, _) = of_size(SMALL)?;
-    let (large, mut rows) = of_size(LARGE)?;
+    let (small, _) = measure_size(SMALL)?;
+    let (large, mut rows) = measure_size(LARGE)?;
     for (step, (small, large)) in STEPS.into_iter().zip(small.iter().zip(&large)) {
         for (what, small, large) in [
             ("requests", small.requests, large.requests),
@@ -60,7 +60,7 @@ fn upload(aws: &LocalAws, count: u32, last: &str) -> Result<String, String> {
 }
 
 /// Returns what each of [`STEPS`] needs, and how close they come to the limits of Step Functions.
-fn of_size(count: u32) -> Result<(Vec<Bill>, Vec<Row>), String> {
+fn measure_size(count: u32) -> Result<(Vec<Bill>, Vec<Row>), String> {
     let aws = local_aws(&Options::default().fault_proxy())?;
     let api = aws.api();
     let run = |machine: &str, input: &Value, error: Option<&str>| {

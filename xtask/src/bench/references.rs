@@ -27,7 +27,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
     super::build_program("references-bench")?;
     let mut rows = Vec::new();
     for records in SIZES {
-        rows.extend(of_size(records)?);
+        rows.extend(measure_size(records)?);
     }
     Ok(rows)
 }
@@ -91,7 +91,7 @@ impl Size {
     }
 }
 
-fn of_size(records: u32) -> Result<Vec<Row>, String> {
+fn measure_size(records: u32) -> Result<Vec<Row>, String> {
     let options = Options { bare: true, ..Options::default() }.fault_proxy();
     let size = Size { aws: local_aws(&options)?, records };
     let account = cdkd_test_support::ACCOUNT;

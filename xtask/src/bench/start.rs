@@ -155,7 +155,7 @@ fn after_a_deploy(package: &Package) -> Result<u64, String> {
     let aws = local_aws(&options)?;
     let api = aws.api();
     let installation = api.install(package, &options.parameters())?;
-    let assembly = Archive::of_folder(&workspace::root().join("tests/apps/webapp/cdk.out"))?.zip(6)?;
+    let assembly = Archive::from_folder(&workspace::root().join("tests/apps/webapp/cdk.out"))?.zip(6)?;
     api.put_object(installation.uploads_bucket(), "webapp.zip", &assembly)?;
     let assembly = format!("s3://{}/webapp.zip", installation.uploads_bucket());
     let outcome = aws.deploy(&json!({"assembly": assembly, "stacks": ["WebApp"]}))?;

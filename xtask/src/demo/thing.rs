@@ -15,7 +15,7 @@ pub(super) struct Thing {
 }
 
 impl Thing {
-    pub fn of(logical_id: &str, row: &Value) -> Self {
+    pub fn from_state(logical_id: &str, row: &Value) -> Self {
         let text = |field: &str| row[field].as_str().unwrap_or_default().to_owned();
         Self {
             logical_id: logical_id.to_owned(),

@@ -104,7 +104,7 @@ impl Running {
     pub fn api(&self, account: &str) -> Result<Api, String> {
         let port = self.shown["port"].as_u64().and_then(|port| u16::try_from(port).ok());
         let port = port.ok_or_else(|| format!("{} names no port", file().display()))?;
-        Ok(Api::new(port)?.of_account(account))
+        Ok(Api::new(port)?.for_account(account))
     }
 
     /// Installs cdkd in an account, or updates it there.

@@ -191,7 +191,8 @@ async fn read_progress(
     let documents = invocation.runs.documents(run);
     let key = stack.key();
     let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
-    let ended = ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.of(&key).cloned());
+    let ended =
+        ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.result_for(&key).cloned());
 
     let started = ended.is_some()
         || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some()

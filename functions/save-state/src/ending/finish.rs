@@ -127,7 +127,7 @@ async fn end_of(
 ) -> Result<StackEnd> {
     let documents = invocation.runs.documents(run);
     let key = summary.key();
-    if let Some((_, report)) = unchanged.of(&key) {
+    if let Some((_, report)) = unchanged.result_for(&key) {
         // The sweep deletes secrets that a recovery has kept.
         return Ok(StackEnd { report: Some(report.clone()), may_have_called_handlers: false });
     }

@@ -35,7 +35,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
         return Ok(Notified { notified: 0 });
     }
     let run = if is_ours(execution, invocation.settings.account.as_str()) {
-        Run::of_execution(execution)
+        Run::from_execution(execution)
     } else {
         None
     };

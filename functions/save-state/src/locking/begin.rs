@@ -156,7 +156,7 @@ async fn begin_deploy(
         let key = stack.key();
         stack.documents.extend(earlier_documents.remove(&key).unwrap_or_default());
 
-        let (users, rank) = order.of(&key);
+        let (users, rank) = order.users_and_rank(&key);
         let users = users.into_iter().map(order::id).collect();
         stacks.push(StackResponse { r#ref: stack, rank: Some(rank), users: Some(users) });
     }

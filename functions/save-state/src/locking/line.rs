@@ -234,7 +234,7 @@ fn holder(refusal: &Error) -> Option<&str> {
 
 /// Adds to a `StackLocked` who has started the run that is in the way.
 pub(crate) async fn with_person(invocation: &Invocation, refusal: Error) -> Error {
-    let Some(other) = holder(&refusal).and_then(Run::of_execution) else { return refusal };
+    let Some(other) = holder(&refusal).and_then(Run::from_execution) else { return refusal };
     let claims = invocation.aws.executions.claims(&other.execution).await.unwrap_or_default();
 
     let message = format!("{}. The other run is `{}`{}", refusal.message(), other.name, claims.as_suffix());

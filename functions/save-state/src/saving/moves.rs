@@ -97,7 +97,7 @@ async fn carry_out(
             for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
                 change.apply(&mut records.record);
             }
-            if let Some(expires_at) = prepared.of(&session.key).inherited_expiry {
+            if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
                 let config = invocation.runs.documents(run).read::<RunConfig>().await?;
                 note_first_deploy(&mut records, &session.stack_id);
                 note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);

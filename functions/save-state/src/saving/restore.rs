@@ -85,7 +85,7 @@ async fn plan(
     root: &RecordKey,
     accept: bool,
 ) -> Result<Vec<(LostRecord, Restoration)>> {
-    let lost = invocation.state.lost_records().of_stack(root).await?;
+    let lost = invocation.state.lost_records().in_stack(root).await?;
     let meant = lost
         .iter()
         .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
@@ -95,9 +95,9 @@ async fn plan(
     let mut planned = Vec::new();
     for lost in lost {
         let restoration = if accept {
-            Restoration::of_present(&lost, is_in_other_stack)
+            Restoration::from_present(&lost, is_in_other_stack)
         } else {
-            Restoration::of_last_version(&lost, is_in_other_stack)
+            Restoration::from_last_version(&lost, is_in_other_stack)
         };
         planned.push((lost, restoration?));
     }
@@ -153,7 +153,7 @@ async fn in_other_stacks(
 }
 
 async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
-    Ok(invocation.state.lost_records().of_stack(&lock_of(key)).await?.iter().any(|lost| lost.key == *key))
+    Ok(invocation.state.lost_records().in_stack(&lock_of(key)).await?.iter().any(|lost| lost.key == *key))
 }
 
 /// Writes the records, those of nested stacks first.

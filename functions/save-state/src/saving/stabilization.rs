@@ -38,7 +38,7 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
         // It may be one of a newer version, and the next run looks at the record in any case.
         return Ok(());
     };
-    let cloud = invocation.aws.cloud_control.of(&key.region);
+    let cloud = invocation.aws.cloud_control.for_region(&key.region);
     let before = noted.resources.len();
     let responses = each(&noted.resources, |resource| cloud.status(&resource.request_token)).await;
     let mut responses = responses.iter().map(stabilization_of);

@@ -47,7 +47,7 @@ async fn forget(invocation: &Invocation, key: &RecordKey) -> Result<()> {
     if invocation.aws.store.is_listed(&invocation.settings.state_bucket, &lock).await?
         || invocation.state.records().knows(key).await?
         // The history is the evidence that a record is lost.
-        || !invocation.state.lost_records().of_stack(key).await?.is_empty()
+        || !invocation.state.lost_records().in_stack(key).await?.is_empty()
     {
         return Ok(());
     }

@@ -58,7 +58,7 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
         line::remove_execution(invocation, &execution).await?;
         let (held, errors) = held_by_executions(invocation, Some(&execution)).await?;
         let keys = held.into_values().next().unwrap_or_default();
-        let swept = match Run::of_execution(&execution) {
+        let swept = match Run::from_execution(&execution) {
             Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,
             None => Ok(0),
         };
@@ -137,7 +137,7 @@ async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
 /// Unlocks the stacks of an execution if it has ended. Returns the number of unlocked stacks.
 async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]) -> Result<usize> {
     let status = invocation.aws.executions.ended(execution).await?;
-    match (status, Run::of_execution(execution)) {
+    match (status, Run::from_execution(execution)) {
         (Some(ended), Some(run)) => sweep_run(invocation, &run, &ended.status, keys).await,
         _ => Ok(0),
     }
@@ -183,7 +183,8 @@ async fn has_result(invocation: &Invocation, run: &Run) -> Result<bool> {
 
 /// Whether an ARN is that of an execution of cdkd in this account, in any region.
 pub(crate) fn is_ours(execution: &str, account: &str) -> bool {
-    Arn::parse(execution).is_some_and(|arn| arn.account == account) && Run::of_execution(execution).is_some()
+    Arn::parse(execution).is_some_and(|arn| arn.account == account)
+        && Run::from_execution(execution).is_some()
 }
 
 #[cfg(test)]

@@ -30,10 +30,10 @@ impl CloudFormation {
         let client = &Client::new(&clients::retrying(&self.aws.config, region));
         let doing = &format!("find the CloudFormation stacks in {region} that use assets");
         let stacks = client.describe_stacks().into_paginator().items().send().try_collect().await;
-        let stacks = stacks.map_err(|error| Failure::of(&error).into_error(doing))?;
+        let stacks = stacks.map_err(|error| Failure::from_sdk(&error).into_error(doing))?;
         let read = |stack: Stack| async move {
             let found = client.get_template().set_stack_name(stack.stack_id.clone()).send().await;
-            let mut text = match found.map_err(|error| Failure::of(&error)) {
+            let mut text = match found.map_err(|error| Failure::from_sdk(&error)) {
                 Ok(found) => found.template_body.unwrap_or_default(),
                 Err(failure) if is_missing(&failure) => return Ok(None),
                 Err(failure) => return Err(failure.into_error(doing)),

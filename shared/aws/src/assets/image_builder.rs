@@ -109,7 +109,7 @@ impl ImageBuilder {
             image.input.secrets.iter().map(|(name, secret)| variable(name, "SECRETS_MANAGER", secret));
         let variables = plain.iter().map(|(name, value)| variable(name, "PLAINTEXT", value)).chain(secrets);
         let token =
-            cdkd_core::digest::Digest::of(format!("{} {}", image.execution, image.reference).as_bytes());
+            cdkd_core::digest::Digest::compute(format!("{} {}", image.execution, image.reference).as_bytes());
         let mut input = json!({
             "projectName": self.project,
             "sourceTypeOverride": "S3",

@@ -195,7 +195,8 @@ impl ImageRegistry {
     async fn access(&self) -> Result<(String, String)> {
         let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
             Refusal::Other(
-                Failure::of(&error).into_error(&format!("log in to the ECR registry of {}", self.region)),
+                Failure::from_sdk(&error)
+                    .into_error(&format!("log in to the ECR registry of {}", self.region)),
             )
         })?;
         let token = response.authorization_data().iter().find_map(|data| data.authorization_token());
@@ -260,7 +261,7 @@ impl ImageRegistry {
                     let found = self.manifests(repository, &[tag]).await?;
                     Ok(found.get(tag).map_or_else(own, |manifest| manifest.digest.clone()))
                 }
-                _ => Err(refusal(Failure::of(&error), "ecr:PutImage", "write an image to", repository)),
+                _ => Err(refusal(Failure::from_sdk(&error), "ecr:PutImage", "write an image to", repository)),
             },
         }
     }
@@ -333,7 +334,7 @@ impl LayerUpload<'_> {
             .layer_digests(&digest)
             .send()
             .await;
-        match completed.map_err(|error| Failure::of(&error)) {
+        match completed.map_err(|error| Failure::from_sdk(&error)) {
             // Another publisher has uploaded it, or the response to an earlier attempt was lost.
             Err(failure) if failure.code != "LayerAlreadyExistsException" => {
                 Err(refusal(failure, "ecr:CompleteLayerUpload", "upload a layer to", self.repository))
@@ -366,7 +367,7 @@ impl LayerUpload<'_> {
             {
                 return Ok(());
             }
-            Err(refusal(Failure::of(&error), "ecr:UploadLayerPart", "upload a layer to", &repository))
+            Err(refusal(Failure::from_sdk(&error), "ecr:UploadLayerPart", "upload a layer to", &repository))
         }));
         Ok(())
     }
@@ -395,7 +396,7 @@ fn check<T>(
     doing: &str,
     repository: &str,
 ) -> Result<T> {
-    response.map_err(|error| refusal(Failure::of(&error), permission, doing, repository))
+    response.map_err(|error| refusal(Failure::from_sdk(&error), permission, doing, repository))
 }
 
 fn refusal(failure: Failure, permission: &'static str, doing: &str, repository: &str) -> Refusal {

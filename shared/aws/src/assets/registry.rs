@@ -50,7 +50,7 @@ impl<'a> Repository<'a> {
 
     /// Returns the response to a request, or an error that names the repository.
     fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
-        response.map_err(|error| self.failed(Failure::of(&error), doing))
+        response.map_err(|error| self.failed(Failure::from_sdk(&error), doing))
     }
 
     /// Does the same as [`Self::check`], but returns `None` if the request has failed with this code.
@@ -61,7 +61,7 @@ impl<'a> Repository<'a> {
         doing: &str,
     ) -> Result<Option<T>> {
         match response {
-            Err(error) if Failure::of(&error).code == code => Ok(None),
+            Err(error) if Failure::from_sdk(&error).code == code => Ok(None),
             response => self.check(response, doing).map(Some),
         }
     }
@@ -223,7 +223,7 @@ impl<'a> Repository<'a> {
             .set_accepted_media_types(Some(INDEX_TYPES.map(str::to_owned).into()))
             .send()
             .await
-            .map_err(|error| self.failed(Failure::of(&error), "read the image indexes of"))?;
+            .map_err(|error| self.failed(Failure::from_sdk(&error), "read the image indexes of"))?;
         for image in response.images.unwrap_or_default() {
             let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
             contents.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);

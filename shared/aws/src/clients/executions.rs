@@ -44,7 +44,7 @@ impl Executions {
     /// Returns who has started an execution, if Step Functions tells.
     pub async fn claims(&self, arn: &str) -> Option<Claims> {
         let input = self.describe(arn).await.ok()??.input?;
-        Some(Claims::of(&input.parse().ok()?))
+        Some(Claims::from_input(&input.parse().ok()?))
     }
 
     /// Starts the execution that will have this ARN. It does no harm if that has been started before.

@@ -30,16 +30,16 @@ const PAUSE: Duration = Duration::from_millis(300);
 /// Any other refusal is final, for example that something does not exist.
 pub(crate) fn retrying(config: &SdkConfig, region: &Region) -> SdkConfig {
     let retry = RetryConfig::standard().with_max_attempts(TRIES).with_initial_backoff(PAUSE);
-    of_region(config, region, retry)
+    config_for_region(config, region, retry)
 }
 
 /// Returns a configuration for requests that are sent only once, because the caller decides whether to try
 /// again.
 pub(crate) fn once(config: &SdkConfig, region: &Region) -> SdkConfig {
-    of_region(config, region, RetryConfig::disabled())
+    config_for_region(config, region, RetryConfig::disabled())
 }
 
-fn of_region(config: &SdkConfig, region: &Region, retry: RetryConfig) -> SdkConfig {
+fn config_for_region(config: &SdkConfig, region: &Region, retry: RetryConfig) -> SdkConfig {
     config.to_builder().region(aws_config::Region::new(region.to_string())).retry_config(retry).build()
 }
 

@@ -84,7 +84,7 @@ async fn read(invocation: &Invocation, run: &Run) -> Result<Option<WaveQueue>> {
 }
 
 async fn write(invocation: &Invocation, run: Run, queue: &WaveQueue) -> Result<Run> {
-    let part = Digest::of(&queue.encode()).to_string();
+    let part = Digest::compute(&queue.encode()).to_string();
     let digest = invocation.runs.documents(&run).write_part(&part, queue).await?;
     Ok(run.with_document(WaveQueue::NAME, digest))
 }

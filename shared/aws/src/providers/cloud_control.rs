@@ -40,7 +40,7 @@ impl CloudControl {
 
     /// Returns the client for the region of a stack, which may not be the region in which cdkd is installed.
     #[must_use]
-    pub fn of(self: &Rc<Self>, region: &Region) -> Rc<Self> {
+    pub fn for_region(self: &Rc<Self>, region: &Region) -> Rc<Self> {
         if self.config.region().is_some_and(|own| own.as_ref() == region.as_str()) {
             return Rc::clone(self);
         }
@@ -59,7 +59,7 @@ impl CloudControl {
         match request.desired_state(desired.reveal()).client_token(client_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => {
-                Err(refused(&Failure::of(&error), &format!("create a resource of type {type_name}")))
+                Err(refused(&Failure::from_sdk(&error), &format!("create a resource of type {type_name}")))
             }
         }
     }
@@ -85,7 +85,7 @@ impl CloudControl {
             .await;
         match response {
             Ok(response) => Ok(progress(response.progress_event)),
-            Err(error) => Err(refused_for(Failure::of(&error), "update", type_name, identifier)),
+            Err(error) => Err(refused_for(Failure::from_sdk(&error), "update", type_name, identifier)),
         }
     }
 
@@ -100,7 +100,7 @@ impl CloudControl {
         let request = self.once.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
         match request.identifier(in_request(type_name, identifier)).client_token(client_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
-            Err(error) => Err(refused_for(Failure::of(&error), "delete", type_name, identifier)),
+            Err(error) => Err(refused_for(Failure::from_sdk(&error), "delete", type_name, identifier)),
         }
     }
 
@@ -108,14 +108,16 @@ impl CloudControl {
     pub async fn status(&self, request_token: &str) -> ProviderResult<Progress> {
         match self.once.get_resource_request_status().request_token(request_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
-            Err(error) => Err(refused(&Failure::of(&error), "check the status of a Cloud Control request")),
+            Err(error) => {
+                Err(refused(&Failure::from_sdk(&error), "check the status of a Cloud Control request"))
+            }
         }
     }
 
     /// Asks Cloud Control to stop a request. It does not undo what the request has done so far.
     pub async fn cancel(&self, request_token: &str) -> ProviderResult<()> {
         let sent = self.retrying.cancel_resource_request().request_token(request_token).send().await;
-        sent.map(drop).map_err(|error| refused(&Failure::of(&error), "cancel a request"))
+        sent.map(drop).map_err(|error| refused(&Failure::from_sdk(&error), "cancel a request"))
     }
 
     /// Returns the newest request to delete a resource, if Cloud Control has accepted any since the time
@@ -138,7 +140,7 @@ impl CloudControl {
         let mut newest: Option<(Timestamp, ProgressEvent)> = None;
         while let Some(page) = pages.next().await {
             let page = page.map_err(|error| {
-                refused(&Failure::of(&error), "list the delete requests of Cloud Control")
+                refused(&Failure::from_sdk(&error), "list the delete requests of Cloud Control")
             })?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
                 let at = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
@@ -169,7 +171,7 @@ impl CloudControl {
             .identifier(in_request(type_name, &revealed))
             .send()
             .await
-            .map_err(|error| Failure::of(&error))
+            .map_err(|error| Failure::from_sdk(&error))
         {
             Ok(response) => response,
             Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(None),

@@ -333,9 +333,9 @@ async fn response_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> R
     let expires = PresigningConfig::expires_in(Duration::from_mins(65))
         .map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
     let signed = client.put_object().bucket(bucket).key(key).presigned(expires).await;
-    signed
-        .map(|request| request.uri().to_owned())
-        .map_err(|error| Failure::of(&error).into_error("presign the `ResponseURL` for a custom resource"))
+    signed.map(|request| request.uri().to_owned()).map_err(|error| {
+        Failure::from_sdk(&error).into_error("presign the `ResponseURL` for a custom resource")
+    })
 }
 
 /// Returns the id of a request in the form that CloudFormation uses. Some handlers make names of it that may not be longer.
@@ -372,7 +372,7 @@ mod tests {
 
     fn run(name: &str) -> Run {
         let arn = format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}");
-        Run::of_execution(&arn).unwrap()
+        Run::from_execution(&arn).unwrap()
     }
 
     #[test]

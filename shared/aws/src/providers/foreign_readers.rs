@@ -64,7 +64,7 @@ impl CloudFormation {
     async fn search_region(&self, region: &Region, home: &Region, ignored: &[String]) -> ReaderSearch {
         let client = &Client::new(&clients::retrying(&self.aws.config, region));
         let listed = client.describe_stacks().into_paginator().items().send().try_collect().await;
-        let stacks: Vec<Stack> = match listed.map_err(|error| Failure::of(&error)) {
+        let stacks: Vec<Stack> = match listed.map_err(|error| Failure::from_sdk(&error)) {
             Ok(stacks) => stacks,
             Err(failure) if is_denied_region(region, home, &failure.message) => Vec::new(),
             Err(failure) => {
@@ -100,7 +100,7 @@ impl CloudFormation {
     ) -> Result<Vec<ForeignRead>, String> {
         let request = client.get_template().set_stack_name(stack.stack_id.clone());
         let response = request.template_stage(TemplateStage::Processed).send().await;
-        let text = match response.map_err(|error| Failure::of(&error)) {
+        let text = match response.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => response.template_body.unwrap_or_default(),
             Err(failure) if is_missing(&failure) => return Ok(Vec::new()),
             Err(failure) => return Err(failure.code),

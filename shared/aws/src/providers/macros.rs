@@ -106,7 +106,7 @@ impl MacroRunner<'_> {
         };
         let place = format!("runs/~{}/{}/{}/{file}", expansion.digest(label), key.stack, key.region);
         let expand = async {
-            let unique = Digest::of(format!("{} {place}", run.execution).as_bytes()).to_string();
+            let unique = Digest::compute(format!("{} {place}", run.execution).as_bytes()).to_string();
             // The capital letter shows whether a macro has changed the case of the name.
             let stack =
                 EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}X{unique:.32}") };

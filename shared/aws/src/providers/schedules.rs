@@ -29,7 +29,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Returns the schedule of a resource state if it is in a group that Cloud Control does not look at.
-    pub fn of_state(state: &ResourceState) -> Option<Self> {
+    pub fn from_state(state: &ResourceState) -> Option<Self> {
         let group = cdkd_core::resource_types::facts(state.type_name()).hidden_scope(state.properties())?;
         Some(Self { group, name: state.id().to_string() })
     }

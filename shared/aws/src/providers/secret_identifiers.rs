@@ -24,7 +24,7 @@ impl CloudControl {
         let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
         while let Some(page) = pages.next().await {
             // A list changes nothing, but without its response the call has to be tried again.
-            let page = page.map_err(|error| refused(&Failure::of(&error), &doing))?;
+            let page = page.map_err(|error| refused(&Failure::from_sdk(&error), &doing))?;
             let listed =
                 page.resource_descriptions().iter().filter_map(|description| description.identifier());
             let mut listed = listed.filter_map(|listed| SecretIdentifier::parse(type_name, listed));

@@ -140,7 +140,7 @@ impl SingleResourceStacks<'_> {
     ) -> ProviderResult<String> {
         let Intent { type_name, address: logical_id, .. } = intent;
         // Another try finds the same stack.
-        let mark: String = Digest::of(state.id().as_bytes()).to_string().chars().take(8).collect();
+        let mark: String = Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
         let name = &single_resource_stack::known_name(type_name, desired)
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
 

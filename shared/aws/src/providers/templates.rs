@@ -29,12 +29,12 @@ pub(super) async fn once(
 ) -> Result<Vec<u8>> {
     let kept = invocation.aws.store.get(&invocation.settings.runs_bucket, place).await?;
     let kept = kept.and_then(|object| serde_json::from_slice::<Kept>(&object.body).ok());
-    let template = match kept.filter(|kept| Digest::of(kept.template.as_bytes()) == kept.digest) {
+    let template = match kept.filter(|kept| Digest::compute(kept.template.as_bytes()) == kept.digest) {
         Some(kept) => kept.template,
         None => String::from_utf8_lossy(&to_utf8(get.await?)).into_owned(),
     };
     // Each use lets the result stay as long as the documents of a run do.
-    let kept = Kept { digest: Digest::of(template.as_bytes()), template };
+    let kept = Kept { digest: Digest::compute(template.as_bytes()), template };
     invocation.runs.write_json(place, &kept).await?;
     Ok(kept.template.into_bytes())
 }
@@ -50,7 +50,7 @@ pub async fn download(
     url: &TemplateUrl,
 ) -> Result<Vec<u8>> {
     let version = url.version.as_deref().unwrap_or_default();
-    let digest = Digest::of(format!("{first} {url} {version}").as_bytes());
+    let digest = Digest::compute(format!("{first} {url} {version}").as_bytes());
     let place = format!("runs/~{digest}/{}/{}/nested.json", key.stack, key.region);
     let region = url.region.clone().unwrap_or_else(|| key.region.clone());
     once(invocation, &place, Box::pin(read(invocation, url, region))).await
@@ -70,7 +70,7 @@ async fn read(invocation: &Invocation, url: &TemplateUrl, region: Region) -> Res
     }
     let doing = format!("read the template `{url}`");
     let object = response.map_err(|error| {
-        let error = Failure::of(&error).into_error(&doing);
+        let error = Failure::from_sdk(&error).into_error(&doing);
         if error.kind() == Kind::Retryable {
             return error;
         }

@@ -74,7 +74,7 @@ impl CloudFormation {
     pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Lookup<Option<Published>>> {
         let client = Client::new(&clients::retrying(&self.aws.config, &key.region));
         let response = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
-        match response.map_err(|error| Failure::of(&error)) {
+        match response.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => Ok(Lookup::Known(outputs(response.stacks.unwrap_or_default()))),
             Err(failure) if is_missing(&failure) => Ok(Lookup::Known(None)),
             Err(failure) => {
@@ -98,7 +98,7 @@ async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> 
         }
         Err(error) => {
             let doing = format!("list the exports that CloudFormation has in {region}");
-            refused(Failure::of(&error), &doing).map(Lookup::Refused)
+            refused(Failure::from_sdk(&error), &doing).map(Lookup::Refused)
         }
     }
 }

@@ -90,14 +90,14 @@ impl IndexStore {
     /// Creates the index of a region from its records.
     async fn index_from_records(&self, region: &Region) -> Result<Index> {
         let (estate, references) = futures::join!(self.estate.list(), self.estate.references(region));
-        let extracts = self.estate.extracts(region, estate?.of_region(region), references).await;
+        let extracts = self.estate.extracts(region, estate?.records_in_region(region), references).await;
         index_of(&extracts)
     }
 
     /// Creates the index of a region anew, without reading records that `references.json` knows, and deletes the old versions
     /// of both documents.
     pub async fn correct(&self, region: &Region) -> Result<()> {
-        let listed = self.estate.list().await?.of_region(region);
+        let listed = self.estate.list().await?.records_in_region(region);
         let known = self.estate.references(region).await;
         let extracts = self.estate.extracts(region, listed, known).await;
         self.change(region, async |index| {
@@ -118,7 +118,7 @@ impl IndexStore {
     /// gone (`None`) are removed. A failure is returned as a warning, because the index repairs itself.
     pub async fn update(&self, root: &RecordKey, records: &[(RecordKey, Option<&Record>)]) -> Option<String> {
         let extracts: Vec<_> =
-            records.iter().map(|(key, record)| (key, record.map(RecordReferences::of))).collect();
+            records.iter().map(|(key, record)| (key, record.map(RecordReferences::from_record))).collect();
         let stacks: Vec<_> = extracts.iter().map(|(key, extract)| (*key, extract.as_ref())).collect();
         let changed = self
             .change(&root.region, async |index| {

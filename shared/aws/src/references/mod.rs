@@ -563,7 +563,7 @@ impl<'a> View<'a> {
             }
             let (estate, references) =
                 futures::join!(self.estate(), self.invocation.estate.references(region));
-            let listed = estate?.of_region(region);
+            let listed = estate?.records_in_region(region);
             let extracts = Rc::new(self.invocation.estate.extracts(region, listed, references).await);
             self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)
@@ -660,7 +660,7 @@ impl<'a> View<'a> {
             }
 
             let lost = self.invocation.state.lost_records().missing_in(region, self.estate().await?).await?;
-            let extracts = Rc::new(RegionReferences::of_lost(region, &lost));
+            let extracts = Rc::new(RegionReferences::from_lost_records(region, &lost));
             self.missing.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)
         })

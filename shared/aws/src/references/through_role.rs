@@ -87,7 +87,7 @@ impl Invocation {
             .send()
             .await;
         let response = response.map_err(|error| {
-            let failure = Failure::of(&error);
+            let failure = Failure::from_sdk(&error);
             if !matches!(failure.status, Some(400..=499)) || failure.throttled() {
                 return failure.into_error(&format!("assume the role {role}"));
             }

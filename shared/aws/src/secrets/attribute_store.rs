@@ -144,7 +144,7 @@ impl SecretReader {
         let Some(content) = store.new_content().map(Plaintext::new) else { return Ok(edited) };
 
         // The token becomes the id of the version, and makes a repeated request harmless. Only one write can follow a version.
-        let version = Digest::of(earlier.as_deref().unwrap_or(name).as_bytes()).to_string();
+        let version = Digest::compute(earlier.as_deref().unwrap_or(name).as_bytes()).to_string();
         input["ClientRequestToken"] = json!(version);
         input["SecretString"] = json!(content.reveal());
         let written = client.call::<Value>(action, &input).await;

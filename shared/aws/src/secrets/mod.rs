@@ -261,7 +261,7 @@ impl SecretReader {
         let model = self
             .aws
             .cloud_control
-            .of(region)
+            .for_region(region)
             .read(ResourceType::borrowed(type_name), PhysicalId::borrowed(identifier))
             .await;
         let mut model = model.map_err(|refused| refused.error)?.unwrap_or_default();
@@ -376,7 +376,7 @@ impl SecretReader {
             .map(|((region, id, ..), fetched)| {
                 let token =
                     format!("{}secretsmanager:{id}{}", dynamic_reference::HEAD, dynamic_reference::TAIL);
-                (Secret::own(token).of(None, region.as_str()), fetched.as_ref())
+                (Secret::own(token).located_in(None, region.as_str()), fetched.as_ref())
             })
             .filter(|(_, fetched)| !known.values().any(|one| one.plain.reveal() == fetched.plain.reveal()))
             .collect();

@@ -88,7 +88,7 @@ impl SecretValues {
     /// plaintexts were found in its record.
     ///
     /// Fails if a service does not answer or denies access, because then nobody can tell where the secret stands.
-    pub async fn of(
+    pub async fn read_all(
         &self,
         secrets: &BTreeSet<Secret>,
         region: &Region,

@@ -118,7 +118,7 @@ impl<'a> Bucket<'a> {
 
     /// Returns the response to a request, or an error that names the bucket.
     fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
-        response.map_err(|error| self.failed(Failure::of(&error), doing))
+        response.map_err(|error| self.failed(Failure::from_sdk(&error), doing))
     }
 
     /// Returns the response to a read of a setting, or `None` if S3 says with the code `absent` that it is not set.
@@ -129,7 +129,7 @@ impl<'a> Bucket<'a> {
         doing: &str,
     ) -> Result<Option<T>> {
         match response {
-            Err(error) if Failure::of(&error).code == absent => Ok(None),
+            Err(error) if Failure::from_sdk(&error).code == absent => Ok(None),
             response => self.check(response, doing).map(Some),
         }
     }
@@ -294,7 +294,7 @@ impl<'a> Bucket<'a> {
     pub async fn exists(&self) -> Result<bool> {
         let request = self.s3.head_bucket().bucket(self.name).expected_bucket_owner(self.account);
         let Err(error) = request.send().await else { return Ok(true) };
-        let failure = Failure::of(&error);
+        let failure = Failure::from_sdk(&error);
         match failure.status {
             Some(404) => Ok(false),
             Some(403) => Err(self.foreign()),
@@ -322,7 +322,7 @@ impl<'a> Bucket<'a> {
             );
         }
         let Err(error) = request.send().await else { return Ok(true) };
-        match Failure::of(&error) {
+        match Failure::from_sdk(&error) {
             failure if failure.code == "BucketAlreadyOwnedByYou" => Ok(false),
             failure if failure.code == "BucketAlreadyExists" => Err(self.foreign()),
             failure => Err(self.failed(failure, "create")),
@@ -347,7 +347,7 @@ impl<'a> Bucket<'a> {
     /// Whether this asset bucket has the tag that says that cdkd has created it.
     pub(crate) async fn is_tagged(&self) -> Result<bool> {
         let request = self.s3.get_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account);
-        match request.send().await.map_err(|error| Failure::of(&error)) {
+        match request.send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(tagging) => Ok(tagging.tag_set.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY)),
             Err(failure) if failure.status == Some(404) => Ok(false),
             Err(failure) => Err(self.failed(failure, "read the tags of")),
@@ -550,7 +550,7 @@ impl<'a> Bucket<'a> {
     /// Deletes the bucket, which has to be empty. It is no error if it does not exist.
     pub async fn delete(&self) -> Result<()> {
         let request = self.s3.delete_bucket().bucket(self.name).expected_bucket_owner(self.account);
-        match request.send().await.map_err(|error| Failure::of(&error)) {
+        match request.send().await.map_err(|error| Failure::from_sdk(&error)) {
             Err(failure) if failure.status != Some(404) => Err(self.failed(failure, "delete")),
             _ => Ok(()),
         }

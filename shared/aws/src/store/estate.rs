@@ -63,9 +63,9 @@ pub struct RegionReferences {
 
 impl RegionReferences {
     /// Returns what the last versions of lost records say. One without such a version counts as unreadable.
-    pub(crate) fn of_lost(region: &Region, lost: &[LostRecord]) -> Self {
+    pub(crate) fn from_lost_records(region: &Region, lost: &[LostRecord]) -> Self {
         let extract = |lost: &LostRecord| {
-            let references = lost.last_written.as_ref().map(RecordReferences::of);
+            let references = lost.last_written.as_ref().map(RecordReferences::from_record);
             (lost.key.clone(), None, references.ok_or_else(|| lost.to_error()))
         };
         Self { region: region.clone(), document: None, read: 0, extracts: lost.iter().map(extract).collect() }
@@ -88,7 +88,7 @@ impl Estate {
     }
 
     /// Returns the records of a region in the order of the listing.
-    pub fn of_region(&self, region: &Region) -> Vec<(RecordKey, String)> {
+    pub fn records_in_region(&self, region: &Region) -> Vec<(RecordKey, String)> {
         self.records.iter().filter(|(key, _)| key.region == *region).cloned().collect()
     }
 }
@@ -217,15 +217,15 @@ impl EstateStore {
     async fn read_extract(&self, key: &RecordKey) -> Result<Option<(Option<String>, RecordReferences)>> {
         let Some(loaded) = self.state.other_records().read(key).await? else { return Ok(None) };
         if !loaded.is_doubtful {
-            return Ok(Some((loaded.etag, RecordReferences::of(&loaded.record))));
+            return Ok(Some((loaded.etag, RecordReferences::from_record(&loaded.record))));
         }
 
         Ok(Some(match Box::pin(self.state.lost_records().replaced_record(key)).await {
-            Ok(Some(last_written)) => (None, RecordReferences::of(&last_written)),
-            Ok(None) => (loaded.etag, RecordReferences::of(&loaded.record)),
+            Ok(Some(last_written)) => (None, RecordReferences::from_record(&last_written)),
+            Ok(None) => (loaded.etag, RecordReferences::from_record(&loaded.record)),
             // The functions that only select stacks may not list versions.
             Err(error) if error.code() == Code::BucketUnavailable => {
-                (None, RecordReferences::of(&loaded.record))
+                (None, RecordReferences::from_record(&loaded.record))
             }
             Err(error) => return Err(error),
         }))

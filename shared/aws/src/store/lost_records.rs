@@ -58,12 +58,12 @@ impl<'a> LostRecords<'a> {
 
     /// Fails if the record of a stack, or of one that is nested in it, is lost.
     pub async fn refuse(self, root: &RecordKey) -> Result<()> {
-        self.of_stack(root).await?.first().map_or(Ok(()), |lost| Err(lost.to_error()))
+        self.in_stack(root).await?.first().map_or(Ok(()), |lost| Err(lost.to_error()))
     }
 
     /// Returns the lost records of a stack and its nested stacks, each after that of its parent. This reads everything anew, so
     /// that the writes of a run in progress are seen in their order.
-    pub fn of_stack<'f>(self, root: &'f RecordKey) -> Pending<'f, Result<Vec<LostRecord>>>
+    pub fn in_stack<'f>(self, root: &'f RecordKey) -> Pending<'f, Result<Vec<LostRecord>>>
     where
         'a: 'f,
     {
@@ -106,7 +106,7 @@ impl<'a> LostRecords<'a> {
             stacks.filter(|stack| !stack.is_nested()).map(|stack| RecordKey::new(stack, region.clone()));
         let lost = keys.filter(|key| !listed.contains(key)).map(|key| async move {
             let is_known = self.traces(&key).await?.contradict(None);
-            if is_known { self.of_stack(&key).await } else { Ok(Vec::new()) }
+            if is_known { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(AT_ONCE, lost).await?.concat())
     }
@@ -126,7 +126,7 @@ impl<'a> LostRecords<'a> {
                 Err(error) if error.code() == Code::UnsupportedStateVersion => false,
                 Err(error) => return Err(error),
             };
-            if is_doubtful { self.of_stack(&key).await } else { Ok(Vec::new()) }
+            if is_doubtful { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(AT_ONCE, lost).await?.concat())
     }
@@ -159,7 +159,7 @@ impl<'a> LostRecords<'a> {
         }
 
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
-        self.replace(&removed, &Restoration::of_present(&removed, |_| false)?).await
+        self.replace(&removed, &Restoration::from_present(&removed, |_| false)?).await
     }
 
     /// Turns a record that was just read into an error if it has taken the place of the one that cdkd has written last.

@@ -45,7 +45,7 @@ impl Store {
             .expected_bucket_owner(&self.s3.account)
             .send()
             .await
-            .map_err(|error| refusal(Failure::of(&error), "s3:ListBucket", "list", bucket, after))?;
+            .map_err(|error| refusal(Failure::from_sdk(&error), "s3:ListBucket", "list", bucket, after))?;
         let more = response.is_truncated == Some(true);
         Ok((response.contents.unwrap_or_default().into_iter().map(Listed::from).collect(), more))
     }
@@ -55,7 +55,7 @@ impl Store {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let response =
             s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.s3.account).send().await;
-        match response.map_err(|error| Failure::of(&error)) {
+        match response.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => Ok(Some(response.e_tag.unwrap_or_default())),
             // The response has no body, so a missing bucket looks like a missing object. The write will tell.
             Err(failure) if failure.status == Some(404) => Ok(None),
@@ -82,7 +82,7 @@ impl Store {
             .send()
             .await
             .map(|response| response.e_tag.unwrap_or_default())
-            .map_err(|error| refusal(Failure::of(&error), "s3:PutObject", "write", bucket, key))
+            .map_err(|error| refusal(Failure::from_sdk(&error), "s3:PutObject", "write", bucket, key))
     }
 
     /// Copies an object of up to 5 GB inside S3, if it still has this `ETag`. Returns the `ETag` of the copy.
@@ -111,7 +111,7 @@ impl Store {
             .send()
             .await
             .map(|response| response.copy_object_result.and_then(|copy| copy.e_tag).unwrap_or_default())
-            .map_err(|error| match Failure::of(&error) {
+            .map_err(|error| match Failure::from_sdk(&error) {
                 failure if failure.status == Some(412) => {
                     Refusal::Other(upload_changed(&format!("s3://{from}/{from_key}")))
                 }
@@ -134,7 +134,7 @@ impl Store {
             .expected_bucket_owner(&self.s3.account)
             .send()
             .await
-            .map_err(|error| refusal(Failure::of(&error), "s3:PutObject", "write", bucket, key))?;
+            .map_err(|error| refusal(Failure::from_sdk(&error), "s3:PutObject", "write", bucket, key))?;
         Ok(Parts {
             s3,
             account: self.s3.account.clone(),
@@ -197,10 +197,9 @@ impl Parts {
         let bucket = self.bucket.clone();
         let key = self.key.clone();
         async move {
-            let response = request
-                .send()
-                .await
-                .map_err(|error| refusal(Failure::of(&error), "s3:PutObject", "write", &bucket, &key))?;
+            let response = request.send().await.map_err(|error| {
+                refusal(Failure::from_sdk(&error), "s3:PutObject", "write", &bucket, &key)
+            })?;
             Ok(UploadPart(
                 CompletedPart::builder()
                     .part_number(number)
@@ -227,7 +226,7 @@ impl Parts {
             .await;
         let failure = match response {
             Ok(response) => return Ok(response.e_tag.unwrap_or_default()),
-            Err(error) => Failure::of(&error),
+            Err(error) => Failure::from_sdk(&error),
         };
         if failure.status != Some(403)
             && let Some(etag) = self.completed().await
@@ -258,7 +257,7 @@ impl Parts {
             .send()
             .await;
         if let Err(error) = gone {
-            let failure = Failure::of(&error);
+            let failure = Failure::from_sdk(&error);
             tracing::warn!(
                 bucket = self.bucket,
                 key = self.key,

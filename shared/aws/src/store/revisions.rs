@@ -169,8 +169,11 @@ impl<'a> Revisions<'a> {
     /// Reads a revision that the history names. Returns `None` if it is no longer kept.
     pub async fn read_earlier(self, digest: &Digest) -> Result<Option<Revision>> {
         let place = self.key.revision(self.prefix, digest);
-        let found =
-            self.store.get(self.bucket, &place).await?.filter(|object| Digest::of(&object.body) == *digest);
+        let found = self
+            .store
+            .get(self.bucket, &place)
+            .await?
+            .filter(|object| Digest::compute(&object.body) == *digest);
         let read = found.map(|object| format::read(&object.body)).transpose();
         read.map_err(|why| why.into_error(&format!("`{place}`"), "roll back to another deploy"))
     }

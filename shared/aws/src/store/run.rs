@@ -259,7 +259,7 @@ impl RunDocuments<'_> {
     pub async fn read_earlier_try<D: Document>(&self, stack: &StackRef) -> Result<Option<(D, StackRef)>> {
         let key = self.run.stack_document(&stack.key(), D::NAME);
         let Some(body) = self.find(&key).await? else { return Ok(None) };
-        let digest = Digest::of(&body);
+        let digest = Digest::compute(&body);
         let document = run::read_own(&key, &body, self.run)?;
         Ok(document.map(|document| (document, stack.clone().with_document(D::NAME, digest))))
     }
@@ -380,7 +380,7 @@ impl RunDocuments<'_> {
             // An execution of the other state machine with the same name has written it.
             None => (document, true),
         };
-        let digest = if changed { self.put(&key, &document).await? } else { Digest::of(&found) };
+        let digest = if changed { self.put(&key, &document).await? } else { Digest::compute(&found) };
         Ok((document, stack.clone().with_document(name, digest)))
     }
 

@@ -163,7 +163,7 @@ impl S3 {
             }
             Err(error) => {
                 let region = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
-                region.map(str::to_owned).ok_or_else(|| Failure::of(&error))?
+                region.map(str::to_owned).ok_or_else(|| Failure::from_sdk(&error))?
             }
         };
         Ok(self.client_in(&region))
@@ -187,7 +187,7 @@ impl ObjectApi for S3 {
                 .expected_bucket_owner(&self.account)
                 .send()
                 .await
-                .map_err(|error| Failure::of(&error))?;
+                .map_err(|error| Failure::from_sdk(&error))?;
             // `collect` would need the memory twice.
             let mut body = Vec::with_capacity(usize::try_from(bytes(response.content_length)).unwrap_or(0));
             while let Some(piece) = response.body.next().await {
@@ -211,7 +211,7 @@ impl ObjectApi for S3 {
         Box::pin(async move {
             let request = self.client(bucket).await?.head_object().bucket(bucket).key(key);
             let response = request.expected_bucket_owner(&self.account).send().await;
-            let response = response.map_err(|error| Failure::of(&error))?;
+            let response = response.map_err(|error| Failure::from_sdk(&error))?;
             Ok(Listed {
                 key: key.to_owned(),
                 etag: response.e_tag.unwrap_or_default(),
@@ -241,7 +241,7 @@ impl ObjectApi for S3 {
                 Condition::Matches(etag) => request.if_match(etag),
                 Condition::Always => request,
             };
-            let response = request.send().await.map_err(|error| Failure::of(&error))?;
+            let response = request.send().await.map_err(|error| Failure::from_sdk(&error))?;
             Ok(response.e_tag.unwrap_or_default())
         })
     }
@@ -250,7 +250,7 @@ impl ObjectApi for S3 {
         Box::pin(async move {
             let request = self.client(bucket).await?.delete_object().bucket(bucket).key(key).if_match(etag);
             let response = request.expected_bucket_owner(&self.account).send().await;
-            response.map(drop).map_err(|error| Failure::of(&error))
+            response.map(drop).map_err(|error| Failure::from_sdk(&error))
         })
     }
 
@@ -269,7 +269,7 @@ impl ObjectApi for S3 {
                 .map_err(|error| Failure::new(400, "", error.to_string()))?;
             let request = self.client(bucket).await?.delete_objects().bucket(bucket).delete(batch);
             let response = request.expected_bucket_owner(&self.account).send().await;
-            let errors = response.map_err(|error| Failure::of(&error))?.errors.unwrap_or_default();
+            let errors = response.map_err(|error| Failure::from_sdk(&error))?.errors.unwrap_or_default();
             Ok(errors
                 .into_iter()
                 .next()
@@ -288,7 +288,7 @@ impl ObjectApi for S3 {
             let request = self.client(bucket).await?.list_objects_v2().bucket(bucket).prefix(prefix);
             let request = request.set_max_keys(most).set_continuation_token(token);
             let response = request.expected_bucket_owner(&self.account).send().await;
-            let page = response.map_err(|error| Failure::of(&error))?;
+            let page = response.map_err(|error| Failure::from_sdk(&error))?;
             let objects = page.contents.unwrap_or_default().into_iter().map(Listed::from);
             Ok((objects.collect(), page.next_continuation_token))
         })
@@ -304,7 +304,7 @@ impl ObjectApi for S3 {
             let request = self.client(bucket).await?.list_objects_v2().bucket(bucket).prefix(prefix);
             let request = request.delimiter("/").set_continuation_token(token);
             let response = request.expected_bucket_owner(&self.account).send().await;
-            let page = response.map_err(|error| Failure::of(&error))?;
+            let page = response.map_err(|error| Failure::from_sdk(&error))?;
             let folders =
                 page.common_prefixes.unwrap_or_default().into_iter().filter_map(|folder| folder.prefix);
             Ok((folders.collect(), page.next_continuation_token))
@@ -322,7 +322,7 @@ impl ObjectApi for S3 {
             let request = self.client(bucket).await?.list_object_versions().bucket(bucket).prefix(prefix);
             let request = request.set_key_marker(key).set_version_id_marker(version.flatten());
             let response = request.expected_bucket_owner(&self.account).send().await;
-            let page = response.map_err(|error| Failure::of(&error))?;
+            let page = response.map_err(|error| Failure::from_sdk(&error))?;
             let versions = page.versions.unwrap_or_default().into_iter().map(|version| StoredObject {
                 key: version.key.unwrap_or_default(),
                 version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),

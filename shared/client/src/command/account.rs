@@ -24,7 +24,7 @@ pub async fn connect_in(region: Option<&str>, config: &Config, terminal: &Termin
 /// Signs in on a thread that has no runtime, while the app runs.
 pub fn sign_in_beside_app(config: &Config) -> Result<Client> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Error::of(Code::InternalError, error.to_string()))?;
+    let runtime = runtime.map_err(|error| Error::with_code(Code::InternalError, error.to_string()))?;
     runtime.block_on(sign_in(config.region.as_deref(), config))
 }
 
@@ -47,7 +47,7 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
     }
     let client = Box::pin(Client::from_config(&sdk)).await.map_err(with_unreadable_lines);
     client.map_err(|error| match &config.profile {
-        Some(name) => of_profile(error, name),
+        Some(name) => blame_profile(error, name),
         None => error,
     })
 }
@@ -83,7 +83,7 @@ pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
 }
 
 /// Says that it is the profile which lacks something, because credentials in the environment would not help.
-fn of_profile(error: Error, name: &str) -> Error {
+fn blame_profile(error: Error, name: &str) -> Error {
     if !error.is(Code::NoCredentials) {
         return error;
     }

@@ -83,7 +83,7 @@ impl<'c> ReleasedStack<'c> {
             let listed: Vec<_> = listed
                 .try_collect()
                 .await
-                .map_err(|error| Error::of_sdk(&error, &format!("list the resources of {parent}")))?;
+                .map_err(|error| Error::from_sdk(&error, &format!("list the resources of {parent}")))?;
             let nested = listed
                 .iter()
                 .filter(|resource| resource.resource_type() == Some(NESTED))
@@ -164,7 +164,7 @@ impl<'c> ReleasedStack<'c> {
         };
 
         let sent = self.driver().update(source, &previous_settings(found, &template), options).await;
-        sent.map_err(|failure| Error::of_failure(failure, &format!("update the stack {self}")))?;
+        sent.map_err(|failure| Error::from_failure(failure, &format!("update the stack {self}")))?;
         if self.is_being_adopted().await? {
             let message = format!(
                 "the adoption is not undone, because CloudFormation could not restore the original template of {self}: {}",
@@ -179,9 +179,9 @@ impl<'c> ReleasedStack<'c> {
     async fn policy_to_restore(&self, adopting: &Value) -> Result<Option<String>> {
         let found = self.api.get_stack_policy().stack_name(&self.name).send().await;
         let found =
-            found.map_err(|error| Error::of_sdk(&error, &format!("read the stack policy of {self}")))?;
+            found.map_err(|error| Error::from_sdk(&error, &format!("read the stack policy of {self}")))?;
         let present = found.stack_policy_body.unwrap_or_default();
-        Ok(match stack_policy::of_owner(&present, adopting) {
+        Ok(match stack_policy::set_by_owner(&present, adopting) {
             of_owner if of_owner == present => None,
             // A stack cannot lose its policy.
             of_owner if of_owner.is_empty() => Some(ALLOW_ALL.to_owned()),

@@ -48,7 +48,7 @@ impl ReleasedStack<'_> {
         let doing = format!("update {self} with the app's template");
         let created =
             self.driver().create_change_set(change_set, ChangeSetKind::Update, source, &settings).await;
-        created.map_err(|failure| Error::of_failure(failure, &doing))?;
+        created.map_err(|failure| Error::from_failure(failure, &doing))?;
 
         let changes = self.changes(change_set, &doing).await?;
         changes.map_err(|reason| refused(format!("CloudFormation cannot {doing}: {reason}")))
@@ -61,7 +61,7 @@ impl ReleasedStack<'_> {
         doing: &str,
     ) -> Result<std::result::Result<Vec<ResourceChange>, String>> {
         let state = self.driver().wait_for_change_set(change_set, || true).await;
-        let refusal = match state.map_err(|failure| Error::of_failure(failure, doing))? {
+        let refusal = match state.map_err(|failure| Error::from_failure(failure, doing))? {
             ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => None,
             ChangeSetState::Created(found) => {
                 Some(found["StatusReason"].as_str().unwrap_or_default().to_owned())
@@ -78,7 +78,7 @@ impl ReleasedStack<'_> {
         loop {
             let found = self.api.describe_change_set().stack_name(&self.name).change_set_name(change_set);
             let found = found.include_property_values(true).set_next_token(next.clone()).send().await;
-            let found = found.map_err(|error| Error::of_sdk(&error, doing))?;
+            let found = found.map_err(|error| Error::from_sdk(&error, doing))?;
             changes.extend(
                 found.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change),
             );
@@ -91,7 +91,7 @@ impl ReleasedStack<'_> {
 
     pub(super) async fn discard(&self, change_set: &str) -> Result<()> {
         let deleted = self.driver().delete_change_set(change_set).await;
-        deleted.map_err(|failure| Error::of_failure(failure, &format!("describe {self}")))
+        deleted.map_err(|failure| Error::from_failure(failure, &format!("describe {self}")))
     }
 }
 

@@ -16,7 +16,7 @@ impl ReleasedStack<'_> {
     /// theirs already.
     pub(super) async fn finish(&self) -> Result<()> {
         let Some(mut template) = self.template().await? else { return Ok(()) };
-        let Some(deployed) = Deployed::of_template(&template) else {
+        let Some(deployed) = Deployed::from_template(&template) else {
             return self.repeat_failed_update(&template).await;
         };
         self.set_policy(ALLOW_ALL).await?;
@@ -88,7 +88,7 @@ impl ReleasedStack<'_> {
 
         self.set_aside(policies).await?;
         let executed = self.driver().update(source, &settings, options).await;
-        executed.map_err(|failure| Error::of_failure(failure, &format!("give {self} its template")))?;
+        executed.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
         let found = self.wait_until_idle().await?;
         let reached = found.as_ref().map(status).unwrap_or_default();
         self.restore_statements(template).await?;

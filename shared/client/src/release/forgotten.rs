@@ -42,7 +42,7 @@ impl Client {
                 "stacks named `{name}` were returned to CloudFormation in several regions: {}",
                 regions.join(", ")
             );
-            return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
+            return Err(Error::with_code(Code::AmbiguousStack, message).hint("add `--region`"));
         }
         Ok(found.pop())
     }
@@ -54,8 +54,8 @@ impl Client {
         let list = storage.s3.list_object_versions().bucket(&storage.bucket).prefix(&prefix).delimiter("/");
         let page = match list.expected_bucket_owner(&self.account).send().await {
             Ok(page) => page,
-            Err(error) if Failure::of(&error).denied() => return Ok(BTreeSet::new()),
-            Err(error) => return Err(Error::of_sdk(&error, &format!("list `{}`", storage.bucket))),
+            Err(error) if Failure::from_sdk(&error).denied() => return Ok(BTreeSet::new()),
+            Err(error) => return Err(Error::from_sdk(&error, &format!("list `{}`", storage.bucket))),
         };
 
         let mut keys = BTreeSet::new();

@@ -37,7 +37,7 @@ impl ReleasedStack<'_> {
 
         let source = self.source(template).await?;
         match self.driver().create_change_set(&change_set, kind, source, &StackSettings::default()).await {
-            Err(failure) if failure.denied() => return Err(Error::of_failure(failure, &doing)),
+            Err(failure) if failure.denied() => return Err(Error::from_failure(failure, &doing)),
             Err(failure) => return Err(self.cannot_import(&failure.message)),
             Ok(_) => {}
         }
@@ -50,7 +50,7 @@ impl ReleasedStack<'_> {
         let change_set = self.prepare_import(template, resources).await?;
         let executed = self.driver().execute_change_set(&change_set).await;
         executed
-            .map_err(|failure| Error::of_failure(failure, &format!("import {self} into CloudFormation")))?;
+            .map_err(|failure| Error::from_failure(failure, &format!("import {self} into CloudFormation")))?;
 
         loop {
             let found = self.wait_until_idle().await?;
@@ -70,7 +70,7 @@ impl ReleasedStack<'_> {
 
     /// Returns what was deployed, if the stack has not got the template of the app yet.
     pub(super) async fn deployed(&self) -> Result<Option<Deployed>> {
-        Ok(self.template().await?.as_ref().and_then(Deployed::of_template))
+        Ok(self.template().await?.as_ref().and_then(Deployed::from_template))
     }
 
     /// Makes a proxy stack give up the resources that it has imported, and deletes any other stack. All of them are retained.
@@ -101,7 +101,7 @@ impl ReleasedStack<'_> {
 
     async fn update_and_wait(&self, template: &Value) -> Result<()> {
         let sent = self.driver().update_template(self.source(template).await?).await;
-        sent.map_err(|failure| Error::of_failure(failure, &format!("update the stack {self}")))?;
+        sent.map_err(|failure| Error::from_failure(failure, &format!("update the stack {self}")))?;
         self.wait_until_idle().await.map(drop)
     }
 

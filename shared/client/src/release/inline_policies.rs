@@ -18,7 +18,7 @@ impl ReleasedStack<'_> {
                 // The inline policies of a role may have 10,240 characters together. Without a copy, the permissions are missing until
                 // CloudFormation has created the policy. CloudFormation also tells if there is no such role.
                 Err(failure) if !["LimitExceeded", "NoSuchEntity"].contains(&failure.code.as_str()) => {
-                    return Err(Error::of_failure(
+                    return Err(Error::from_failure(
                         failure,
                         &format!(
                             "make a temporary copy of the inline policy `{}` of \
@@ -48,9 +48,10 @@ impl ReleasedStack<'_> {
 
     async fn delete_policy(&self, policy: &InlinePolicy, name: &str) -> Result<()> {
         match self.iam("Delete", policy, name).await {
-            Err(failure) if failure.code != "NoSuchEntity" => {
-                Err(Error::of_failure(failure, &format!("delete the policy `{name}` of `{}`", policy.owner)))
-            }
+            Err(failure) if failure.code != "NoSuchEntity" => Err(Error::from_failure(
+                failure,
+                &format!("delete the policy `{name}` of `{}`", policy.owner),
+            )),
             _ => Ok(()),
         }
     }

@@ -45,7 +45,7 @@ impl Client {
     pub(super) async fn missing_parameters(&self, plan: &HandBack) -> Vec<Error> {
         let key = &plan.key;
         let mut obstacles = Vec::new();
-        for name in Deployed::of_template(&plan.template).unwrap_or_default().names_in_parameter_store() {
+        for name in Deployed::from_template(&plan.template).unwrap_or_default().names_in_parameter_store() {
             let input = json!({ "Name": name });
             let found =
                 cdkd_http::json(&self.config, &key.region, "ssm", "AmazonSSM.GetParameter", &input).await;
@@ -80,7 +80,7 @@ impl Client {
                 Ok(found["ResourceDescription"]["Properties"].as_str().and_then(|text| text.parse().ok()))
             }
             Err(failure) if failure.denied() || failure.throttled() || failure.unknown() => {
-                Err(Error::of_failure(
+                Err(Error::from_failure(
                     failure,
                     &format!("read `{}` of {key} with Cloud Control", resource.address),
                 ))
@@ -99,7 +99,8 @@ impl ReleasedStack<'_> {
                 "restore the statements that AWS services had added to the policy of the ECR repository `{repository}`"
             );
             let failed = |failure| {
-                Error::of_failure(failure, &doing).hint("correct that cause, and run the same command again")
+                Error::from_failure(failure, &doing)
+                    .hint("correct that cause, and run the same command again")
             };
 
             let present = match self.ecr("GetRepositoryPolicy", json!({ "repositoryName": repository })).await

@@ -27,9 +27,9 @@ impl ReleasedStack<'_> {
     pub(super) async fn describe(&self) -> Result<Option<Stack>> {
         let found = match self.api.describe_stacks().stack_name(&self.name).send().await {
             Ok(response) => response.stacks.unwrap_or_default().into_iter().next(),
-            Err(error) => match Failure::of(&error) {
+            Err(error) => match Failure::from_sdk(&error) {
                 failure if failure.stack_message() == StackMessage::NoSuchStack => None,
-                failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
+                failure => return Err(Error::from_failure(failure, &format!("describe the stack {self}"))),
             },
         };
         Ok(found.filter(|stack| status(stack) != "DELETE_COMPLETE"))
@@ -43,7 +43,7 @@ impl ReleasedStack<'_> {
                 return Ok(Some(stack));
             }
             let waited = self.driver().wait().await;
-            waited.map_err(|failure| Error::of_failure(failure, &format!("describe the stack {self}")))?;
+            waited.map_err(|failure| Error::from_failure(failure, &format!("describe the stack {self}")))?;
         }
     }
 
@@ -54,14 +54,15 @@ impl ReleasedStack<'_> {
 
     pub(super) async fn template_at(&self, stage: TemplateStage) -> Result<Option<Value>> {
         let found = self.api.get_template().stack_name(&self.name).template_stage(stage).send().await;
-        let found = found.map_err(|error| Error::of_sdk(&error, &format!("read the template of {self}")))?;
+        let found =
+            found.map_err(|error| Error::from_sdk(&error, &format!("read the template of {self}")))?;
         Ok(serde_json::from_str(found.template_body().unwrap_or_default()).ok())
     }
 
     /// Deletes the stack. Its resources are retained, or nobody needs them.
     pub(super) async fn delete(&self) -> Result<()> {
         let deleted = self.driver().delete().await;
-        deleted.map_err(|failure| Error::of_failure(failure, &format!("delete the stack {self}")))?;
+        deleted.map_err(|failure| Error::from_failure(failure, &format!("delete the stack {self}")))?;
         match self.wait_until_idle().await? {
             None => Ok(()),
             Some(left) => {
@@ -78,12 +79,12 @@ impl ReleasedStack<'_> {
     /// Turns the termination protection on.
     pub(super) async fn protect(&self) -> Result<()> {
         let protected = self.driver().set_termination_protection(true).await;
-        protected.map_err(|failure| Error::of_failure(failure, &format!("protect {self}")))
+        protected.map_err(|failure| Error::from_failure(failure, &format!("protect {self}")))
     }
 
     pub(super) async fn set_policy(&self, policy: &str) -> Result<()> {
         let set = self.driver().set_policy(policy).await;
-        set.map_err(|failure| Error::of_failure(failure, &format!("set the stack policy of {self}")))
+        set.map_err(|failure| Error::from_failure(failure, &format!("set the stack policy of {self}")))
     }
 
     /// Uploads a template, and returns its URL.
@@ -93,7 +94,7 @@ impl ReleasedStack<'_> {
         let object = format!("released/{}/{}.json", self.region, self.name);
         let put = client.s3.put_object().bucket(&bucket).key(&object).expected_bucket_owner(&client.account);
         let sent = put.body(in_ascii(template).into_bytes().into()).send().await;
-        sent.map_err(|error| client.explain(Failure::of(&error), &format!("write to `{bucket}`")))?;
+        sent.map_err(|error| client.explain(Failure::from_sdk(&error), &format!("write to `{bucket}`")))?;
         Ok(client.object_url(&bucket, &object))
     }
 

@@ -73,7 +73,7 @@ impl Target<'_> {
 
     /// Whether an earlier try has imported resources.
     fn has_imported(&self) -> bool {
-        Deployed::of_template(&self.template).is_some()
+        Deployed::from_template(&self.template).is_some()
     }
 
     /// Adds to the template of an import what a proxy stack keeps while it gets the resources.

@@ -101,7 +101,9 @@ impl ReleasedStack<'_> {
         }
 
         let template = self.template().await?.unwrap_or_default();
-        Ok(!is_proxy(&template) && !is_being_adopted(&template) && Deployed::of_template(&template).is_none())
+        Ok(!is_proxy(&template)
+            && !is_being_adopted(&template)
+            && Deployed::from_template(&template).is_none())
     }
 
     async fn physical_ids(&self) -> Result<BTreeSet<String>> {
@@ -109,7 +111,7 @@ impl ReleasedStack<'_> {
         let listed: Vec<_> = pages
             .try_collect()
             .await
-            .map_err(|error| Error::of_sdk(&error, &format!("list the resources of {self}")))?;
+            .map_err(|error| Error::from_sdk(&error, &format!("list the resources of {self}")))?;
         Ok(listed.into_iter().filter_map(|resource| resource.physical_resource_id).collect())
     }
 }

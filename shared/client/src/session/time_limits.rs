@@ -16,12 +16,12 @@ pub(crate) fn ordinary() -> TimeoutConfig {
     with_work(Duration::ZERO)
 }
 
-pub(crate) fn of_invocation() -> TimeoutConfig {
+pub(crate) fn for_invocation() -> TimeoutConfig {
     with_work(FUNCTION)
 }
 
 /// The time until an answer includes that of sending.
-pub(crate) fn of_upload(bytes: usize) -> aws_sdk_s3::config::Builder {
+pub(crate) fn for_upload(bytes: usize) -> aws_sdk_s3::config::Builder {
     aws_sdk_s3::config::Builder::new()
         .timeout_config(with_work(Duration::from_secs(bytes as u64 / BYTES_PER_SECOND)))
 }

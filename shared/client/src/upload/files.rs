@@ -120,7 +120,7 @@ impl Counts {
         let hint = format!(
             "the asset `{largest}` has at least {most} of them: bundle it, or exclude the files that it does not need"
         );
-        Err(Error::of(Code::AssemblyTooLarge, message).hint(hint))
+        Err(Error::with_code(Code::AssemblyTooLarge, message).hint(hint))
     }
 }
 

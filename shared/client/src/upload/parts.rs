@@ -91,7 +91,7 @@ impl Client {
                         "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
                         with your credentials"
                     );
-                    return Err(Error::of(Code::AccessDenied, message).hint(
+                    return Err(Error::with_code(Code::AccessDenied, message).hint(
                         "allow `s3:GetObject` on that bucket for your IAM role or \
                         user, and run the command again",
                     ));

@@ -69,7 +69,7 @@ impl Claims {
     const LONGEST: usize = 200;
 
     /// Takes them from the input itself, because `startedBy` may have any type.
-    pub fn of(input: &Value) -> Self {
+    pub fn from_input(input: &Value) -> Self {
         let text =
             |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
         Self { started_by: text("startedBy"), commit: text("commit") }
@@ -249,7 +249,7 @@ impl DeployInput {
             stop_to_ask,
             import_existing_resources,
             texts,
-            claims: Claims::of(input),
+            claims: Claims::from_input(input),
             given,
             warnings,
         };
@@ -439,7 +439,7 @@ impl DestroyInput {
                 allow_data_loss: given.allow_data_loss,
                 only_if_expired: given.only_if_expired,
             },
-            claims: Claims::of(input),
+            claims: Claims::from_input(input),
             lock_wait_seconds: given.lock_wait_seconds,
             dry_run: given.dry_run,
             warnings,

@@ -544,7 +544,7 @@ impl AssemblyReader {
 
         let of_nested = nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
         let constructs =
-            constructs::of_stack(of_nested.chain([(StackPath::root(), template.as_slice())]), &metadata);
+            constructs::in_stack(of_nested.chain([(StackPath::root(), template.as_slice())]), &metadata);
         let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
 
         let mut tags = artifact.tags;

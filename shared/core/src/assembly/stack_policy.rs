@@ -49,7 +49,7 @@ pub fn for_undo(adopting: &Value) -> String {
 }
 
 /// Returns the policy that the owner has given a stack. `present` is the one that it has, which an adoption may have set.
-pub fn of_owner(present: &str, template: &Value) -> String {
+pub fn set_by_owner(present: &str, template: &Value) -> String {
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     if is_being_adopted(template) && parse(present) == parse(DENY_ALL) {
         return StackProtection::from_template(template).policy;
@@ -179,11 +179,11 @@ mod tests {
     #[test]
     fn the_denial_of_an_adoption_is_not_that_of_the_owner() {
         let mut adopting = retained(&template());
-        assert_eq!(of_owner(DENY_ALL, &adopting), "");
+        assert_eq!(set_by_owner(DENY_ALL, &adopting), "");
         StackProtection { policy: ONLY_MODIFY.to_owned(), termination_protection: false }
             .add_to(&mut adopting);
-        assert_eq!(of_owner(DENY_ALL, &adopting), ONLY_MODIFY);
-        assert_eq!(of_owner(DENY_ALL, &template()), DENY_ALL);
+        assert_eq!(set_by_owner(DENY_ALL, &adopting), ONLY_MODIFY);
+        assert_eq!(set_by_owner(DENY_ALL, &template()), DENY_ALL);
     }
 
     #[test]

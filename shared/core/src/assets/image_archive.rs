@@ -480,7 +480,7 @@ impl Manifest {
 
 /// Returns the digest of bytes in the form of the OCI specifications.
 pub fn digest(bytes: &[u8]) -> String {
-    format!("sha256:{}", Digest::of(bytes))
+    format!("sha256:{}", Digest::compute(bytes))
 }
 
 /// Whether a manifest in an index is an image that runs, and not an attestation about one.
@@ -584,7 +584,7 @@ mod tests {
     }
 
     fn path(bytes: &[u8]) -> String {
-        format!("blobs/sha256/{}", Digest::of(bytes))
+        format!("blobs/sha256/{}", Digest::compute(bytes))
     }
 
     /// Returns the manifest of an image with one layer, and the files that an OCI layout has for it.

@@ -135,7 +135,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
 /// are the same image in the cache repository, whose tag stands for the asset and not for its content.
 fn own_cache(image: &Image, build: &ImageBuild, repository: &str) -> (ImageCache, ImageCache) {
     let identity: Value = json!([image.title, build.target, build.platform]);
-    let reference = format!("{repository}:{}", Digest::of(identity.to_string().as_bytes()));
+    let reference = format!("{repository}:{}", Digest::compute(identity.to_string().as_bytes()));
     let cache = |parameters: &[(&str, &str)]| {
         let reference = ("ref", reference.as_str());
         let parameters = std::iter::once(&reference).chain(parameters);

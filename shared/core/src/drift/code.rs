@@ -88,7 +88,7 @@ impl LiveCode {
     /// Compares the `archive` of the function with inline code in stored form. Its hash says nothing, because CloudFormation makes
     /// another archive of the same code each time.
     pub fn compare_inline(&self, deployed: &str, archive: &[u8]) -> CodeComparison {
-        let Ok(archive) = Archive::of_zip(archive) else {
+        let Ok(archive) = Archive::from_zip(archive) else {
             return CodeComparison::Unknown("the zip of its code cannot be read");
         };
 

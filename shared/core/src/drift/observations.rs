@@ -67,7 +67,7 @@ impl Observations {
     }
 
     /// Returns what AWS had, unless the resource was deployed again since.
-    pub fn of(&self, resource: &Resource) -> Option<&Value> {
+    pub fn observed(&self, resource: &Resource) -> Option<&Value> {
         let observed = self.resources.get(&resource.name())?;
         let is_same = observed.identifier == resource.identifier && observed.deployed == digest(resource);
         is_same.then_some(&observed.model)
@@ -75,7 +75,7 @@ impl Observations {
 
     /// Returns a hash that stands for the deployed code of a function, if one is known.
     pub fn code_hash(&self, resource: &Resource) -> Option<&CodeHash> {
-        self.of(resource)?;
+        self.observed(resource)?;
         self.resources.get(&resource.name())?.code_hash.as_ref()
     }
 
@@ -109,7 +109,7 @@ impl Observations {
 }
 
 fn digest(resource: &Resource) -> Digest {
-    Digest::of(format!("{}{}", resource.deployed, resource.accepted.join(",")).as_bytes())
+    Digest::compute(format!("{}{}", resource.deployed, resource.accepted.join(",")).as_bytes())
 }
 
 #[cfg(test)]
@@ -136,8 +136,8 @@ mod tests {
         let mut observations = Observations::default();
         observations.set(&resource(30), json!({"DelaySeconds": 0}));
         let mut observations = Observations::parse(&observations.to_bytes()).unwrap();
-        assert_eq!(observations.of(&resource(30)), Some(&json!({"DelaySeconds": 0})));
-        assert_eq!(observations.of(&resource(60)), None);
+        assert_eq!(observations.observed(&resource(30)), Some(&json!({"DelaySeconds": 0})));
+        assert_eq!(observations.observed(&resource(60)), None);
         observations.retain([]);
         assert_eq!(
             (observations, Observations::parse(b"no JSON").unwrap()),

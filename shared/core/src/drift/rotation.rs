@@ -247,7 +247,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::stack_plan::live::resource::of_state;
+    use crate::stack_plan::live::resource::readable_resources;
 
     const KEY: &str = "{{resolve:secretsmanager:app:SecretString:key::}}";
     const USER: &str = "{{resolve:secretsmanager:app:SecretString:user::}}";
@@ -265,7 +265,7 @@ mod tests {
 
     /// Returns the outdated texts, if the key is `new-key` now.
     fn outdated(state: &ResourceState, model: &Value) -> Vec<Difference> {
-        let resource = of_state(&"R".into(), state).unwrap().remove(0);
+        let resource = readable_resources(&"R".into(), state).unwrap().remove(0);
         let comparison = SecretComparison::new(state, &resource, model);
         let texts = secret_texts(state);
         assert!(texts.iter().all(|text| comparison.is_returned(text, &texts)), "{model}");
@@ -354,7 +354,7 @@ mod tests {
             ),
         ] {
             let state = state(type_name, &properties);
-            let resource = of_state(&"R".into(), &state).unwrap().remove(0);
+            let resource = readable_resources(&"R".into(), &state).unwrap().remove(0);
             let texts = secret_texts(&state);
             assert!(!SecretComparison::new(&state, &resource, &model).is_returned(&texts[0], &texts));
         }

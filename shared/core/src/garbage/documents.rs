@@ -42,7 +42,7 @@ impl StateObject {
             return Some(Self::Document);
         }
         if let Some(place) = key.strip_prefix("cdkd-line/") {
-            return Run::of_execution(place.rsplit('/').next()?.strip_suffix(".json")?).map(Self::Waiting);
+            return Run::from_execution(place.rsplit('/').next()?.strip_suffix(".json")?).map(Self::Waiting);
         }
         let mut parts = key.strip_suffix("/lock.json")?.rsplit('/');
         let region = parts.next()?;
@@ -72,7 +72,7 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
 ///
 /// Fails with `StackLocked` if another tool is running, because nobody knows which assets it needs.
 pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
-    match lock.execution().and_then(Run::of_execution) {
+    match lock.execution().and_then(Run::from_execution) {
         Some(run) => Ok(Some(run).filter(|run| !run.operation.only_examines())),
         None if lock.has_expired(now) => Ok(None),
         None => Err(lock.refusal(key)),
@@ -165,7 +165,7 @@ mod tests {
             ("cdkd-journal/cdkd/App/eu-west-1/00000000000000000007", Some(StateObject::Document)),
             ("cdkd/App/eu-west-1/lock.json", Some(lock.clone())),
             ("team/a/App/eu-west-1/lock.json", Some(lock)),
-            (&waiting, Some(StateObject::Waiting(Run::of_execution(&execution).unwrap()))),
+            (&waiting, Some(StateObject::Waiting(Run::from_execution(&execution).unwrap()))),
             ("cdkd/_index/eu-west-1/exports.json", None),
             ("cdkd-scrub/cdkd/eu-west-1.json", None),
             ("cdkd-bootstrap/eu-west-1.json", None),

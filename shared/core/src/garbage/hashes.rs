@@ -20,7 +20,7 @@ const BASE64_DIGITS: usize = 86;
 pub struct ShortHash(pub [u8; 16]);
 
 impl ShortHash {
-    fn of(digits: &[u8]) -> Self {
+    fn from_digits(digits: &[u8]) -> Self {
         let mut short = [0; 16];
         for (to, from) in short.iter_mut().zip(Sha256::digest(digits.to_ascii_lowercase())) {
             *to = from;
@@ -33,7 +33,7 @@ impl ShortHash {
 pub fn hash_of(name: &str) -> Option<ShortHash> {
     let digits = name.rsplit(['/', ':']).next()?.split('.').next()?;
     let is_hash = digits.len() == DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    is_hash.then(|| ShortHash::of(digits.as_bytes()))
+    is_hash.then(|| ShortHash::from_digits(digits.as_bytes()))
 }
 
 /// Returns all hashes that a document contains, also inside of Base64 text. The document may be JSON, with its escapes.
@@ -47,7 +47,7 @@ pub fn hashes_in(document: &[u8]) -> BTreeSet<ShortHash> {
 /// Other digits may stand directly before a hash: `%2F` and `\u002f` are a slash. So all 64 digits in a row count.
 fn add_plain(text: &[u8], found: &mut BTreeSet<ShortHash>) {
     for digits in text.split(|byte| !byte.is_ascii_hexdigit()) {
-        found.extend(digits.windows(DIGITS).map(ShortHash::of));
+        found.extend(digits.windows(DIGITS).map(ShortHash::from_digits));
     }
 }
 

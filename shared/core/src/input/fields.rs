@@ -20,7 +20,7 @@ pub(super) fn named(paths: &[&str]) -> Vec<Field> {
 }
 
 /// Returns the fields of a struct. An object comes before the fields in it.
-pub(super) fn of<T: JsonSchema>() -> Vec<Field> {
+pub(super) fn fields_in<T: JsonSchema>() -> Vec<Field> {
     let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
     let mut fields = Vec::new();
     collect(settings.into_generator().into_root_schema_for::<T>().as_value(), "", &mut fields);

@@ -2,20 +2,20 @@
 
 use super::Form;
 use super::execution::{DeployRequest, StartDestroy, StartDrift, StartScrub};
-use super::fields::{Field, named, of};
+use super::fields::{Field, fields_in, named};
 
 /// Describes the input of an operation that may change something.
 const fn form(name: &'static str, fields: fn() -> Vec<Field>) -> Form {
     Form { name, fields, only_reads: false }
 }
 
-pub const DEPLOY: Form = form("the input of `cdkd-deploy`", of::<DeployRequest>);
+pub const DEPLOY: Form = form("the input of `cdkd-deploy`", fields_in::<DeployRequest>);
 
-pub const DESTROY: Form = form("the input of `cdkd-destroy`", of::<StartDestroy>);
+pub const DESTROY: Form = form("the input of `cdkd-destroy`", fields_in::<StartDestroy>);
 
-pub const DRIFT: Form = form("the input of `cdkd-drift`", of::<StartDrift>);
+pub const DRIFT: Form = form("the input of `cdkd-drift`", fields_in::<StartDrift>);
 
-pub const SCRUB: Form = form("the input of `cdkd-scrub`", of::<StartScrub>);
+pub const SCRUB: Form = form("the input of `cdkd-scrub`", fields_in::<StartScrub>);
 
 pub const BOOTSTRAP: Form = form("the payload of `cdkd-bootstrap`", || {
     named(&[

@@ -469,7 +469,7 @@ impl<'d> Deploy<'d> {
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
         let is_unfinished =
             |id: &ResourceAddress| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
-        let (body, placeholders) = match SecretPlaceholders::of(&node) {
+        let (body, placeholders) = match SecretPlaceholders::substitute(&node) {
             Ok(known) => known,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
             Err(reason) => return Err(not_known(&reason).place(&place)),

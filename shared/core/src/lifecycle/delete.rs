@@ -32,7 +32,7 @@ impl RecordedResource {
 
     /// Returns what is known of a resource that no deploy has ever put to use.
     pub(crate) fn remnant(&self) -> Option<Remnant> {
-        if self.is_pending { Remnant::of(&self.state) } else { None }
+        if self.is_pending { Remnant::from_state(&self.state) } else { None }
     }
 }
 

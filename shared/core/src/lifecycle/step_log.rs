@@ -136,7 +136,7 @@ impl StepLog {
         let schedule = self.schedule.borrow();
         let planned = self.planned.borrow();
         let running = self.running.borrow();
-        let mut progress = Progress::of(
+        let mut progress = Progress::from_schedule(
             execution,
             &schedule,
             &planned,

@@ -61,7 +61,7 @@ pub(crate) struct Target<'a> {
 
 /// Returns a value with placeholders for its secrets.
 pub(super) fn with_placeholders(node: &Node) -> Result<(Value, SecretPlaceholders)> {
-    SecretPlaceholders::of(node).map_err(|reason| not_known(&reason))
+    SecretPlaceholders::substitute(node).map_err(|reason| not_known(&reason))
 }
 
 pub(super) fn not_known(reason: &Reason) -> Error {

@@ -187,7 +187,7 @@ impl<'a> App<'a> {
             };
         }
         let (path, logical_id) = declared.path.address().parts();
-        let passed = self.of_same_stack(position, &path).map(|parent| {
+        let passed = self.find_in_same_stack(position, &path).map(|parent| {
             let resource = &self.templates[parent].document["Resources"][logical_id.as_str()];
             self.evaluate(parent, &resource["Properties"]["Parameters"])
         });
@@ -202,7 +202,7 @@ impl<'a> App<'a> {
         ParameterSources { passed, ..ParameterSources::default() }
     }
 
-    fn of_same_stack(&self, position: usize, path: &str) -> Option<usize> {
+    fn find_in_same_stack(&self, position: usize, path: &str) -> Option<usize> {
         let own = &self.templates[position];
         let is_meant = |other: &DeclaredTemplate| {
             other.stack == own.stack && other.region == own.region && other.path == path
@@ -279,7 +279,7 @@ impl Resources for View<'_, '_> {
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
-        let nested = self.app.of_same_stack(self.position, &self.template().path.join(address));
+        let nested = self.app.find_in_same_stack(self.position, &self.template().path.join(address));
         if let Some((nested, output)) = nested.zip(name.strip_prefix("Outputs.")) {
             return Ok(self.app.output(nested, output).unwrap_or_else(unknown));
         }

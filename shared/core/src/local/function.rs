@@ -84,7 +84,7 @@ impl Function {
         if *field(code, "ImageUri") != Node::Null {
             let config = field(properties, "ImageConfig");
             let package = Package::Image {
-                image: Image::of(values, field(symbolic_code, "ImageUri"), field(code, "ImageUri"))?,
+                image: Image::from_values(values, field(symbolic_code, "ImageUri"), field(code, "ImageUri"))?,
                 entry_point: words(config, "EntryPoint")?,
                 command: words(config, "Command")?,
                 directory: plain(field(config, "WorkingDirectory")),

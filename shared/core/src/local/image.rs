@@ -18,7 +18,7 @@ pub enum Image {
 
 impl Image {
     /// The template comes first, because it names the current asset, where the record would name the deployed one.
-    pub(super) fn of(values: &Values<'_>, symbolic: &Node, resolved: &Node) -> Result<Self> {
+    pub(super) fn from_values(values: &Values<'_>, symbolic: &Node, resolved: &Node) -> Result<Self> {
         let asset = [symbolic, resolved].into_iter().find_map(|address| asset(values, address.as_plain()?));
         asset.or_else(|| plain(resolved).map(Self::Published)).ok_or_else(|| unresolved("Image", resolved))
     }

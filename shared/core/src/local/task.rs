@@ -146,7 +146,7 @@ fn container(values: &Values<'_>, node: &Node) -> Result<Container> {
         |dependency| Some((text(dependency, "ContainerName")?, text(dependency, "Condition")?.parse().ok()?));
     Ok(Container {
         name: name_of(node).to_owned(),
-        image: Image::of(values, field(symbolic, "Image"), field(node, "Image"))?,
+        image: Image::from_values(values, field(symbolic, "Image"), field(node, "Image"))?,
         entry_point: words(node, "EntryPoint")?,
         command: words(node, "Command")?,
         directory: text(node, "WorkingDirectory"),

@@ -24,7 +24,7 @@ impl Claim {
     /// Returns the key in the runs bucket.
     pub fn key(&self, identity: &ResourceIdentity) -> String {
         let region = if identity.is_global() { "" } else { self.stack.region.as_str() };
-        format!("claims/{}", Digest::of(format!("{region} {identity}").as_bytes()))
+        format!("claims/{}", Digest::compute(format!("{region} {identity}").as_bytes()))
     }
 
     /// Whether this claim stands against another. `locked_by` is the execution that holds the lock of this

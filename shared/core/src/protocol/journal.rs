@@ -322,7 +322,7 @@ pub fn client_token(
     attempt: u64,
 ) -> String {
     let parts = format!("{nonce}\0{stack}\0{address}\0{}\0{attempt}\0", operation.name());
-    Digest::of(parts.as_bytes()).to_string()
+    Digest::compute(parts.as_bytes()).to_string()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::export_state::lock_of;
 use super::extract::RecordReferences;
 use super::imports::Reads;
-use super::readers::{Reader, of_moved_resources};
+use super::readers::{Reader, for_moved_resources};
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 
@@ -86,7 +86,7 @@ impl Edges {
             consumer: lock_of(reader.key),
             producer: reader.producer(),
         };
-        let after_moves = of_moved_resources(records).into_iter().map(edge);
+        let after_moves = for_moved_resources(records).into_iter().map(edge);
         readable(records).flat_map(|(key, reads)| Edge::from_reads(key, reads)).chain(after_moves).collect()
     }
 

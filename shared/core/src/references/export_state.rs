@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_record_below_version_9_every_output_is_withdrawn() {
+    fn every_output_of_a_record_below_version_9_is_withdrawn() {
         let before = record_of(8, "P", json!({"outputs": {"A": 0, "B": "b"}}));
         let mut record = before.clone();
         assert_eq!(withdraw_all(&mut record), ["A", "B"]);
@@ -532,7 +532,8 @@ mod tests {
             (key("P1"), producer("P1", &["X"]), &gives_up, None),
         ];
         for (owner, record, dropped, expected) in table {
-            let result = conflicts(&key("P2"), &names, dropped, [(&owner, &RecordReferences::of(&record))]);
+            let result =
+                conflicts(&key("P2"), &names, dropped, [(&owner, &RecordReferences::from_record(&record))]);
             match expected {
                 None => assert_eq!(result, Ok(())),
                 Some(part) => {
@@ -549,7 +550,7 @@ mod tests {
     fn the_rollback_in_the_hint_has_each_owner_once() {
         let names = ["X", "Y", "Z"].map(ExportName::from);
         let owners = [("P1", &["X", "Z"][..]), ("P3", &["Y"])]
-            .map(|(stack, exports)| (key(stack), RecordReferences::of(&producer(stack, exports))));
+            .map(|(stack, exports)| (key(stack), RecordReferences::from_record(&producer(stack, exports))));
 
         let records = owners.iter().map(|(key, record)| (key, record));
         let dropped: DroppedExports = [(key("P3"), "Y".into())].into();
@@ -650,8 +651,8 @@ mod tests {
                 }
                 (1, Some(record)) => {
                     let c = key("C");
-                    let own = RecordReferences::of(record);
-                    let other = RecordReferences::of(&self.consumer);
+                    let own = RecordReferences::from_record(record);
+                    let other = RecordReferences::from_record(&self.consumer);
                     let scan = scan::consumers(&p, None, [(&c, Ok(&other)), (&p, Ok(&own))]).unwrap();
                     if scan::refuse(&p, &scan, scan::Intent::Destroy).is_err() {
                         take_back(record);
@@ -686,7 +687,7 @@ mod tests {
             self.consumer_at = match (self.consumer_at, self.read.clone()) {
                 (0, _) => {
                     let mut resolver = resolve::Resolver::new(&c, [&"X".into()], None, DroppedExports::new());
-                    let extract = self.producer.as_ref().map(RecordReferences::of);
+                    let extract = self.producer.as_ref().map(RecordReferences::from_record);
                     resolver.scan(extract.iter().map(|record| (&p, Ok(record)))).unwrap();
                     self.read = resolver
                         .found(&"X".into())
@@ -809,7 +810,7 @@ mod tests {
                 }
                 3 => {
                     let all = [(&i, &self.within), (&o, &self.outside), (&p, &self.producer)];
-                    let all = all.map(|(key, record)| (key, RecordReferences::of(record)));
+                    let all = all.map(|(key, record)| (key, RecordReferences::from_record(record)));
                     let records = all.iter().map(|(key, record)| (*key, Ok(record)));
                     let found = scan::consumers(&p, Some(&["X".into()]), records).unwrap();
                     if scan::refuse(&p, &found, scan::Intent::Withdraw(&[])).is_err() {

@@ -184,7 +184,7 @@ impl References {
         Self(self.0.into_iter().map(|(key, ids)| (key, inside(ids))).collect())
     }
 
-    pub(crate) fn of(&self, key: &str) -> impl Iterator<Item = &ResourceAddress> {
+    pub(crate) fn named_by(&self, key: &str) -> impl Iterator<Item = &ResourceAddress> {
         self.0.get(key).into_iter().flatten()
     }
 }
@@ -308,7 +308,7 @@ pub fn difference(
 
     for (name, value) in &exported {
         let name = ExportName::borrowed(name);
-        let resource = doomed.named(value, origins::find(origins, name, value), references.of(name));
+        let resource = doomed.named(value, origins::find(origins, name, value), references.named_by(name));
         let why = if !names.contains(&name) {
             let stays = !before.says_exports() && now.entries.contains_key(name) && resource.is_none();
             if stays {
@@ -322,7 +322,7 @@ pub fn difference(
             let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
             let same = stored.is_some_and(|stored| strictly_equal(&stored, value));
             // An earlier run may have replaced the resource, and ended before it published the new value.
-            let replaced = references.of(name).find(|id| doomed.logical_ids().any(|old| old == *id));
+            let replaced = references.named_by(name).find(|id| doomed.logical_ids().any(|old| old == *id));
             let replaced = if origins::find(origins, name, value).is_none() { replaced } else { None };
             let replaced = if same { None } else { replaced };
             let Some(id) = replaced else {
@@ -648,7 +648,7 @@ mod tests {
             let before = exported(value, &queue);
             let (outputs, references) = evaluated(&before, template).unwrap();
             let what = format!("{value} {template} {:?}", step.operation);
-            let doomed = RemovedResources::of([&step], &before);
+            let doomed = RemovedResources::from_deletes([&step], &before);
             let found = difference(&before, &listing(&outputs), &references, &doomed);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
             let expected: Vec<_> = expected.map(|id| Why::Names(id.into())).into_iter().collect();
@@ -671,7 +671,7 @@ mod tests {
             "B": {"Value": "https://sqs/old", "Export": {"Name": "Old"}},
         });
         let (outputs, references) = evaluated(&before, &template).unwrap();
-        let doomed = RemovedResources::of([&step(Operation::Delete, "Queue", &old)], &before);
+        let doomed = RemovedResources::from_deletes([&step(Operation::Delete, "Queue", &old)], &before);
         let found = difference(&before, &listing(&outputs), &references, &doomed);
         assert_eq!(found.withdrawn_names(), ["Old"]);
         let found = difference(&before, &listing(&outputs), &references, &RemovedResources::all(&before));

@@ -18,7 +18,7 @@ use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
 use crate::timestamp::Timestamp;
 
-/// The version of [`RecordReferences::of`]. Increase it whenever an earlier extract of a record would let a run take
+/// The version of [`RecordReferences::from_record`]. Increase it whenever an earlier extract of a record would let a run take
 /// away more than a new one.
 pub(crate) const EXTRACTOR: u64 = 1;
 
@@ -99,7 +99,7 @@ pub fn digest(value: &Value) -> String {
 }
 
 impl RecordReferences {
-    pub fn of(record: &Record) -> Self {
+    pub fn from_record(record: &Record) -> Self {
         let exports = by_export(record.importable());
         let withdrawn = by_export(record.withdrawing());
         let earlier = by_export(record.superseded());
@@ -130,7 +130,7 @@ impl RecordReferences {
             former_outputs,
             says_imports: record.says_imports(),
             says_exports: record.says_exports(),
-            reads: Reads::of(record),
+            reads: Reads::from_record(record),
             retired: record
                 .retired_exports()
                 .into_iter()
@@ -363,7 +363,7 @@ mod tests {
     #[test]
     fn an_extract_says_what_its_record_says() {
         for (name, record) in records() {
-            let extract = RecordReferences::of(&record);
+            let extract = RecordReferences::from_record(&record);
             assert_eq!(extract.exports, by_export(record.importable()), "{name}");
             assert_eq!(extract.says_imports, record.says_imports(), "{name}");
             for one in ["A", "X", "Z", "W", "New", "Lost", "O", "Own", "Nope"].map(str::to_owned) {
@@ -375,7 +375,7 @@ mod tests {
             }
         }
         let (_, busy) = records().remove(4);
-        let busy = RecordReferences::of(&busy);
+        let busy = RecordReferences::from_record(&busy);
         assert_eq!((busy.texts.len(), busy.superseded.as_slice()), (1, &["X".into()][..]));
         assert_eq!(busy.built_on["A"], "00");
         assert_eq!((busy.withdrawing.len(), busy.others.as_slice()), (2, &["Lost".into()][..]));
@@ -387,7 +387,7 @@ mod tests {
         for (name, record) in records() {
             let key = key(name);
             let etag = format!("\"{name}\"");
-            let says = RecordReferences::of(&record);
+            let says = RecordReferences::from_record(&record);
             assert!(references.set(&key, &etag, &says) && !references.set(&key, &etag, &says), "once is new");
         }
         let bytes = references.to_bytes(&region(), Timestamp::from_millis(7));
@@ -396,7 +396,10 @@ mod tests {
         for (name, record) in records() {
             let stack = key(name).stack;
             assert_eq!(read.clone().take(&stack, "\"other\""), None);
-            assert_eq!(read.take(&stack, &format!("\"{name}\"")), Some(RecordReferences::of(&record)));
+            assert_eq!(
+                read.take(&stack, &format!("\"{name}\"")),
+                Some(RecordReferences::from_record(&record))
+            );
             assert_eq!(read.take(&stack, &format!("\"{name}\"")), None, "it was taken");
         }
         assert!(read.is_empty());
@@ -405,7 +408,7 @@ mod tests {
     #[test]
     fn what_this_version_did_not_write_is_none() {
         let mut references = References::default();
-        references.set(&key("P"), "e", &RecordReferences::of(&producer("P", &["A"])));
+        references.set(&key("P"), "e", &RecordReferences::from_record(&producer("P", &["A"])));
         let bytes = references.to_bytes(&region(), Timestamp::from_millis(0));
         let text = String::from_utf8(bytes.clone()).unwrap();
         assert!(References::parse(&bytes, &"eu-west-1".parse().unwrap()).is_none());
@@ -423,10 +426,10 @@ mod tests {
 
     #[test]
     fn e21_a_record_that_cannot_be_read_in_full_is_never_remembered() {
-        let odd = RecordReferences::of(&record("C", json!({"imports": [{}]})));
+        let odd = RecordReferences::from_record(&record("C", json!({"imports": [{}]})));
         assert!(odd.reads.is_err());
         let mut references = References::default();
-        references.set(&key("C"), "1", &RecordReferences::of(&consumer("C", &[("A", "P")])));
+        references.set(&key("C"), "1", &RecordReferences::from_record(&consumer("C", &[("A", "P")])));
         assert!(references.set(&key("C"), "2", &odd), "what was known is forgotten");
         assert!(references.is_empty() && !references.remove(&key("C").stack));
     }
@@ -435,7 +438,7 @@ mod tests {
     fn what_is_gone_is_forgotten() {
         let mut references = References::default();
         for name in ["A", "B", "C"] {
-            references.set(&key(name), "e", &RecordReferences::of(&producer(name, &[])));
+            references.set(&key(name), "e", &RecordReferences::from_record(&producer(name, &[])));
         }
         let a = key("A").stack;
         let b = key("B").stack;

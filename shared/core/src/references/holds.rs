@@ -11,7 +11,7 @@ use crate::safeguard::Safeguard;
 use crate::state::{CURRENT_VERSION, CfnImport, Import, Provenance, Provenances, Record};
 
 /// Returns the values that a stack may hold. An import without an entry may have any value that its export has had.
-pub fn of(record: &Record) -> Provenances {
+pub fn on_record(record: &Record) -> Provenances {
     // Other tools change what the stack imports, and keep these fields.
     if record.version() > CURRENT_VERSION {
         return Provenances::new();
@@ -51,7 +51,7 @@ pub(super) fn with(
     leftovers: Option<&BTreeSet<ResourceAddress>>,
 ) -> Provenances {
     let leftovers = if Safeguard::ForgetEarlierValues.is_on() { leftovers } else { None };
-    let mut before = of(record);
+    let mut before = on_record(record);
     let mut after = now.holds.clone();
 
     // An import whose value is not known yet may get any.

@@ -139,7 +139,7 @@ impl Imported {
 
     /// Returns what the record of one stack of a tree has to list. `read` is what its template reads. Outputs
     /// of another account than `account` are not recorded (requirement G7).
-    pub fn of(&self, read: &template::Reads, account: &str) -> Reads {
+    pub fn reads_to_record(&self, read: &template::Reads, account: &str) -> Reads {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let held = |(name, places): (&ExportName, &Vec<TemplateLocation>)| {
@@ -424,7 +424,7 @@ mod tests {
             ..Imported::default()
         };
         let reads = template::Reads { exports: [("X".into(), Vec::new())].into(), ..Default::default() };
-        let of = imported.of(&reads, "123456789012");
+        let of = imported.reads_to_record(&reads, "123456789012");
         assert_eq!(of.imports.iter().map(|import| import.export_name.as_str()).collect::<Vec<_>>(), ["X"]);
         let [source] = &imported.sources()[..] else { panic!("one producer") };
         assert_eq!((source.etag.as_deref(), source.exports.len()), (Some("e"), 2));

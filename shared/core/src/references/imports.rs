@@ -40,7 +40,7 @@ impl Reads {
     ///
     /// # Errors
     /// Returns `InvalidState` for an element that does not have the documented form.
-    pub fn of(record: &Record) -> Result<Self> {
+    pub fn from_record(record: &Record) -> Result<Self> {
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
@@ -54,8 +54,8 @@ impl Reads {
             output_reads,
             cfn_output_reads,
             cfn_imports: record.reads()?.into_iter().collect(),
-            holds: holds::of(record),
-            read_values: read_values::of(record),
+            holds: holds::on_record(record),
+            read_values: read_values::on_record(record),
             // This list protects nothing, so an entry that cannot be read makes no scan fail.
             depends_on: record.reads().unwrap_or_default().into_iter().collect(),
         })
@@ -113,7 +113,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::Undone { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
         Save::Undone { found: None } | Save::Midway => update_lists(record, now, None, false),
-        Save::RolledBack if Reads::of(record).is_ok_and(|listed| listed == *now) => {}
+        Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge(record, &now.imports, true);
             merge_output_reads(record, now, true);
@@ -181,7 +181,9 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
     };
 
     // If the lists on record cannot be read, all their entries stay.
-    let Ok(mut kept) = Reads::of(record) else { return update_lists(record, now, Some(users), false) };
+    let Ok(mut kept) = Reads::from_record(record) else {
+        return update_lists(record, now, Some(users), false);
+    };
     kept.imports.retain(|import| is_only_captured(import.export()));
     kept.cfn_imports.retain(|import| is_only_captured(import.export()));
 
@@ -328,7 +330,8 @@ mod tests {
         }
         assert_eq!(imports(&record), "Old<P New<P");
         let c = key("C");
-        let found = scan::consumers(&key("P"), None, [(&c, Ok(&RecordReferences::of(&record)))]).unwrap();
+        let found =
+            scan::consumers(&key("P"), None, [(&c, Ok(&RecordReferences::from_record(&record)))]).unwrap();
         assert!(scan::refuse(&key("P"), &found, scan::Intent::Destroy).is_err());
     }
 
@@ -404,7 +407,7 @@ mod tests {
         let mut record = record("C", json!({}));
         let before = record.clone();
         record_imports(&mut record, &now, Save::Midway);
-        assert_eq!(Reads::of(&record).unwrap(), now);
+        assert_eq!(Reads::from_record(&record).unwrap(), now);
         // Saving the same reads again changes nothing, not even the order.
         let same = record.clone();
         record_imports(&mut record, &now, Save::Success { wanted: &ids(&[]) });

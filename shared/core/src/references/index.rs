@@ -328,7 +328,7 @@ mod tests {
             "Producer",
             json!({"outputs": {"BucketArn": "arn:aws:s3:::my-bucket"}, "exportNames": ["BucketArn"]}),
         );
-        index.update(&[(&key("Producer"), Some(&RecordReferences::of(&again)))]);
+        index.update(&[(&key("Producer"), Some(&RecordReferences::from_record(&again)))]);
         assert_eq!(String::from_utf8(index.to_bytes()).unwrap(), SEED);
         let etag = Some("\"e\"".to_owned());
         index.patch(&"BucketArn".into(), &IndexEntry { value: entry.value, producer: key("Other"), etag });
@@ -370,13 +370,13 @@ mod tests {
         let mut index = Index::new(&region());
         index.touch(Timestamp::from_millis(1));
         let empty = index.clone();
-        index.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &["X", "Y"]))))]);
+        index.update(&[(&key("P"), Some(&RecordReferences::from_record(&producer("P", &["X", "Y"]))))]);
         assert_eq!(entries(&index), "X<P Y<P");
         let mut other = Index::new(&region());
-        other.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &["Y", "X"]))))]);
+        other.update(&[(&key("P"), Some(&RecordReferences::from_record(&producer("P", &["Y", "X"]))))]);
         other.touch(Timestamp::from_millis(2));
         assert!(index.says_the_same(&other) && !index.says_the_same(&empty));
-        index.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &[]))))]);
+        index.update(&[(&key("P"), Some(&RecordReferences::from_record(&producer("P", &[]))))]);
         assert!(index.says_the_same(&empty));
     }
 
@@ -387,11 +387,11 @@ mod tests {
         let prod = record("Prod", json!({"outputs": {"VpcId": "exported"}, "exportNames": ["VpcId"]}));
         for stg in [record_of(8, "Stg", plain.clone()), record("Stg", plain.clone())] {
             let stacks = [(key("Stg"), &stg), (key("Prod"), &prod)];
-            let extracts = stacks.clone().map(|(_, record)| RecordReferences::of(record));
+            let extracts = stacks.clone().map(|(_, record)| RecordReferences::from_record(record));
             for order in [[0, 1], [1, 0]] {
                 let mut index = Index::new(&region());
                 for at in order {
-                    index.update(&[(&stacks[at].0, Some(&RecordReferences::of(stacks[at].1)))]);
+                    index.update(&[(&stacks[at].0, Some(&RecordReferences::from_record(stacks[at].1)))]);
                 }
                 assert_eq!(index.lookup(&"VpcId".into()).unwrap().value, "exported");
                 let rebuilt = Index::rebuild(&region(), order.map(|at| (&stacks[at].0, &extracts[at], None)));
@@ -399,7 +399,7 @@ mod tests {
             }
         }
         let mut alone = Index::new(&region());
-        alone.update(&[(&key("Stg"), Some(&RecordReferences::of(&record("Stg", plain))))]);
+        alone.update(&[(&key("Stg"), Some(&RecordReferences::from_record(&record("Stg", plain))))]);
         assert_eq!(alone.lookup(&"VpcId".into()), None, "no such export");
     }
 
@@ -408,11 +408,15 @@ mod tests {
         let mut index = Index::new(&region());
         index.update(&[(
             &key("A"),
-            Some(&RecordReferences::of(&record_of(8, "A", json!({"outputs": {"X": 0, "Y": false}})))),
+            Some(&RecordReferences::from_record(&record_of(
+                8,
+                "A",
+                json!({"outputs": {"X": 0, "Y": false}}),
+            ))),
         )]);
         index.update(&[(
             &key("B"),
-            Some(&RecordReferences::of(&record_of(8, "B", json!({"outputs": {"X": 1}})))),
+            Some(&RecordReferences::from_record(&record_of(8, "B", json!({"outputs": {"X": 1}})))),
         )]);
         assert_eq!(entries(&index), "X<A Y<A");
         assert_eq!(index.lookup(&"X".into()).unwrap().value, 0);
@@ -421,22 +425,22 @@ mod tests {
     #[test]
     fn what_a_destroyed_stack_held_goes() {
         let mut index = Index::new(&region());
-        index.update(&[(&key("A"), Some(&RecordReferences::of(&producer("A", &["X"]))))]);
-        index.update(&[(&key("B"), Some(&RecordReferences::of(&producer("B", &["Y"]))))]);
+        index.update(&[(&key("A"), Some(&RecordReferences::from_record(&producer("A", &["X"]))))]);
+        index.update(&[(&key("B"), Some(&RecordReferences::from_record(&producer("B", &["Y"]))))]);
         index.update(&[(&key("A"), None)]);
         assert_eq!(entries(&index), "Y<B");
         // E26: the index does not list exports that are being withdrawn either.
         let mut half = producer("B", &["Y"]);
         super::super::export_state::withdraw_all(&mut half);
-        index.update(&[(&key("B"), Some(&RecordReferences::of(&half)))]);
+        index.update(&[(&key("B"), Some(&RecordReferences::from_record(&half)))]);
         assert_eq!(entries(&index), "");
     }
 
     #[test]
     fn a_name_that_one_stack_of_a_batch_gives_up_is_free_for_another() {
-        let owner = RecordReferences::of(&producer("A", &["X"]));
-        let without = RecordReferences::of(&producer("A", &[]));
-        let old = RecordReferences::of(&record_of(8, "B", json!({"outputs": {"X": 1}})));
+        let owner = RecordReferences::from_record(&producer("A", &["X"]));
+        let without = RecordReferences::from_record(&producer("A", &[]));
+        let old = RecordReferences::from_record(&record_of(8, "B", json!({"outputs": {"X": 1}})));
         for former in [None, Some(&without)] {
             let mut index = Index::rebuild(&region(), [(&key("A"), &owner, None)]);
             index.update(&[(&key("B"), Some(&old)), (&key("A"), former)]);
@@ -461,9 +465,9 @@ mod tests {
         assert_eq!(index.lookup(&"X".into()), None);
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         let mut own = Index::new(&region());
-        own.update(&[(&far, Some(&RecordReferences::of(&producer("P", &["X"]))))]);
+        own.update(&[(&far, Some(&RecordReferences::from_record(&producer("P", &["X"]))))]);
         let rebuilt =
-            Index::rebuild(&region(), [(&far, &RecordReferences::of(&producer("P", &["X"])), None)]);
+            Index::rebuild(&region(), [(&far, &RecordReferences::from_record(&producer("P", &["X"])), None)]);
         assert_eq!((entries(&own), entries(&rebuilt)), (String::new(), String::new()));
     }
 
@@ -481,7 +485,7 @@ mod tests {
                     let stack = format!("S{at}");
                     let outputs: Map<String, Value> = names.iter().map(|name| (name.clone(), json!(stack))).collect();
                     let fields = json!({"outputs": outputs, "exportNames": names});
-                    (key(&stack), RecordReferences::of(&record_of(*version, &stack, fields)))
+                    (key(&stack), RecordReferences::from_record(&record_of(*version, &stack, fields)))
                 })
                 .collect();
             let mut shuffled: Vec<_> = records.iter().collect();

@@ -55,7 +55,7 @@ impl Reads {
     }
 }
 
-pub(super) fn of(record: &Record) -> ReadValues {
+pub(super) fn on_record(record: &Record) -> ReadValues {
     // Other tools change what the stack reads, and keep this field.
     if record.version() > CURRENT_VERSION { ReadValues::new() } else { record.read_values() }
 }
@@ -63,7 +63,7 @@ pub(super) fn of(record: &Record) -> ReadValues {
 /// Returns the values that a stack has together with those of a deploy, before its reads are on record. Once the deploy is applied,
 /// the earlier ones are gone.
 pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
-    let mut before = of(record);
+    let mut before = on_record(record);
     let mut after = now.read_values.clone();
     for read in listed(record) {
         let values = after.entry(read.id()).or_default();
@@ -111,14 +111,14 @@ mod tests {
     }
 
     fn compared(record: &Record, value: &str) -> Match {
-        Reads::of(record).unwrap().compare(&read(), Some(&json!(value)))
+        Reads::from_record(record).unwrap().compare(&read(), Some(&json!(value)))
     }
 
     #[test]
     fn g13_a_reader_has_both_values_until_its_deploy_is_applied() {
         let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
         record_imports(&mut record, &reading("old"), Save::Success { wanted: &BTreeSet::new() });
-        let before = Reads::of(&record).unwrap();
+        let before = Reads::from_record(&record).unwrap();
         assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Same, Match::Other]);
 
         record_imports(&mut record, &reading("new"), Save::Midway);

@@ -77,7 +77,7 @@ pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
 }
 
 /// Returns the reads whose values name resources that have moved to other stacks since, each with its new owner.
-pub(crate) fn of_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
+pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
     let mut found = Vec::new();
     for (key, record) in records {
         let Some(record) = record.ok().filter(|record| !record.former_outputs.is_empty()) else { continue };
@@ -92,8 +92,8 @@ pub(crate) fn of_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>>
 }
 
 /// Returns the readers of a stack, of its nested stacks and of the resources that have moved to it.
-pub fn of<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Reader<'r>> {
-    all(records).chain(of_moved_resources(records)).filter(|reader| reader.producer() == *producer).collect()
+pub fn for_producer<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Reader<'r>> {
+    all(records).chain(for_moved_resources(records)).filter(|reader| reader.producer() == *producer).collect()
 }
 
 /// Fails if a record cannot be read, because it may be that of a reader.
@@ -160,7 +160,7 @@ impl<'r> Downstream<'r> {
     }
 
     fn readers(&self) -> impl Iterator<Item = Reader<'r>> {
-        let readers = all(self.records).chain(of_moved_resources(self.records));
+        let readers = all(self.records).chain(for_moved_resources(self.records));
         readers.filter(|reader| self.has(EdgeKind::Read, reader.key, &reader.producer()))
     }
 
@@ -242,7 +242,10 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn extract(stack: &str, reads: Reads) -> (RecordKey, RecordReferences) {
-        (key(stack), RecordReferences { reads: Ok(reads), ..RecordReferences::of(&Record::new(&key(stack))) })
+        (
+            key(stack),
+            RecordReferences { reads: Ok(reads), ..RecordReferences::from_record(&Record::new(&key(stack))) },
+        )
     }
 
     fn check(far: Option<&str>, counts: impl Fn(&RecordKey) -> bool) -> Result<()> {

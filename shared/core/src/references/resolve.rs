@@ -109,7 +109,7 @@ impl FoundValue {
             match piece {
                 Piece::Plain(plain) if plain.contains(MASK) => return Err(self.masked(&name.into())),
                 Piece::Secret(secret) => {
-                    out.push(Piece::Secret(secret.clone().of(None, self.producer.region.as_str())));
+                    out.push(Piece::Secret(secret.clone().located_in(None, self.producer.region.as_str())));
                 }
                 other => out.push(other.clone()),
             }
@@ -500,7 +500,7 @@ mod tests {
             assert_eq!(resolver.found(&"X".into()).unwrap().producer, key(owner));
 
             let extracts: Vec<_> =
-                known.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+                known.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
             let mut index =
                 Index::rebuild(&key("A").region, extracts.iter().map(|(key, extract)| (*key, extract, None)));
             index.update(&[(&key("A"), Some(&extracts[0].1))]);
@@ -510,7 +510,7 @@ mod tests {
 
     fn scan(resolver: &mut Resolver, records: &[(RecordKey, Record)]) -> Result<()> {
         let records: Vec<_> =
-            records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+            records.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
         resolver.scan(records.iter().map(|(key, record)| (*key, Ok(record))))
     }
 
@@ -624,7 +624,7 @@ mod tests {
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         let mut resolver = resolver(&["X"], &index(&[]));
         let broken = Record::parse(b"{", &far).unwrap_err();
-        let good = RecordReferences::of(&producer("P", &["X"]));
+        let good = RecordReferences::from_record(&producer("P", &["X"]));
         resolver.scan([(&far, Ok(&good)), (&far, Err(&broken))]).unwrap();
         assert_eq!(resolver.absent(), ["X"]);
     }
@@ -644,7 +644,7 @@ mod tests {
         let p = key("P");
         let q = key("Q");
         let broken = Record::parse(b"{", &q).unwrap_err();
-        let good = RecordReferences::of(&producer("P", &["X"]));
+        let good = RecordReferences::from_record(&producer("P", &["X"]));
         // The search also fails if another record has the name, because the broken one may own it.
         let error = resolver.scan([(&p, Ok(&good)), (&q, Err(&broken))]).unwrap_err();
         assert_eq!(error.code(), Code::ExportScanIncomplete);

@@ -415,7 +415,7 @@ mod tests {
         records: &[(RecordKey, Record)],
     ) -> Result<Scan> {
         let records: Vec<_> =
-            records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+            records.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
         let exports: Option<Vec<ExportName>> =
             exports.map(|names| names.iter().map(|name| name.as_str().into()).collect());
         consumers(producer, exports.as_deref(), records.iter().map(|(key, record)| (*key, Ok(record))))
@@ -530,7 +530,7 @@ mod tests {
         let broken = Record::parse(b"{", &key("C")).unwrap_err();
         let p = key("P");
         let c = key("C");
-        let good = RecordReferences::of(&producer("P", &["X"]));
+        let good = RecordReferences::from_record(&producer("P", &["X"]));
         let error = consumers(&p, None, [(&p, Ok(&good)), (&c, Err(&broken))]).unwrap_err();
         assert_eq!(error.code(), Code::StrongReferenceScanIncomplete);
         assert!(

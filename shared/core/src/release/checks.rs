@@ -102,7 +102,7 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
                 .any(|held_digest| *held_digest != digest(now))
         })
     };
-    let Some((name, _)) = holds::of(record).into_iter().find(is_old) else { return Ok(()) };
+    let Some((name, _)) = holds::on_record(record).into_iter().find(is_old) else { return Ok(()) };
     let message = format!(
         "{key} cannot go back to CloudFormation, because it still uses an earlier value of `{name}`, an export \
              that has changed since"
@@ -118,7 +118,7 @@ pub fn obstacles_of_handlers(
     accepted: &[String],
 ) -> Vec<Error> {
     let deployed: Vec<Deployed> =
-        stacks.iter().map(|(plan, _)| Deployed::of_template(&plan.template).unwrap_or_default()).collect();
+        stacks.iter().map(|(plan, _)| Deployed::from_template(&plan.template).unwrap_or_default()).collect();
     let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
     let templates = names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
 
@@ -245,7 +245,7 @@ fn difference(
     }
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
-            && Remnant::of(old).is_none()
+            && Remnant::from_state(old).is_none()
             && !is_left_over(&address.all_pending_deletes())
     });
     if let Some((address, _)) = replaced.next() {

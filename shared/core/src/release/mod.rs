@@ -121,7 +121,7 @@ impl HandBack {
     }
 
     fn with_names<'i>(&self, logical_ids: impl Iterator<Item = &'i String>) -> Vec<RecreatedResource> {
-        let template = Deployed::of_template(&self.template).unwrap_or_default().template;
+        let template = Deployed::from_template(&self.template).unwrap_or_default().template;
 
         let mut resources = Vec::new();
         for logical_id in logical_ids {
@@ -290,8 +290,8 @@ fn hand_back_all(
     let plans = records.iter().rev().map(|(path, record)| {
         let key = path.record_key(root);
         let (name, mut deployed) = match path.as_str() {
-            "" => (root.stack.to_string(), of_root(revision, needs(root, records)?)),
-            path => of_nested(records.get("").and_then(|parent| parent.view(path)))
+            "" => (root.stack.to_string(), deployed_root(revision, needs(root, records)?)),
+            path => deployed_nested_stack(records.get("").and_then(|parent| parent.view(path)))
                 .ok_or_else(|| too_deep(&key))?,
         };
         deployed.template = revision.templates.get(path).cloned().unwrap_or_default();
@@ -301,7 +301,7 @@ fn hand_back_all(
 }
 
 /// Returns what CloudFormation has to know of the root stack besides its template.
-fn of_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
+fn deployed_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
     Deployed {
         parameters: revision.parameters.clone(),
         tags: revision.tags.clone(),
@@ -313,7 +313,7 @@ fn of_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
 }
 
 /// Returns the name of a nested stack, and what else its resource state says about it.
-fn of_nested(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
+fn deployed_nested_stack(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
     let name = name_of(state?.id());
     let properties = state?.properties();
     let tags = properties["Tags"].as_array().into_iter().flatten();
@@ -555,7 +555,7 @@ fn needs(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<
 
 impl Deployed {
     /// Returns what was deployed, from the template of an import. Returns `None` for any other template.
-    pub fn of_template(template: &Value) -> Option<Self> {
+    pub fn from_template(template: &Value) -> Option<Self> {
         serde_json::from_value(unpack(template.get("Metadata")?.get(DEPLOYED)?)?).ok()
     }
 
@@ -711,7 +711,7 @@ mod tests {
         let (planned, template) = plan_with(900_000);
         let of_import = planned.unwrap().template;
         assert!(of_import.to_string().len() < 1_000_000);
-        assert!(Deployed::of_template(&of_import).unwrap().template == template);
+        assert!(Deployed::from_template(&of_import).unwrap().template == template);
         assert_eq!(plan_with(1_000_000).0.err().map(|error| error.code()), Some(Code::CannotRelease));
     }
 
@@ -758,19 +758,19 @@ mod tests {
             [r#"Q {"QueueUrl": "https://q"}"#, r#"M {"RestApiId": "api", "ResourceId": "res"}"#]
         );
         assert_eq!(anew, [("P".into(), "AWS::IAM::Policy".into()), ("C".into(), "Custom::Thing".into())]);
-        let policies = Deployed::of_template(&of_import).unwrap().policies;
+        let policies = Deployed::from_template(&of_import).unwrap().policies;
         let told: Vec<String> =
             policies.iter().map(|policy| format!("{} {} {}", policy.of, policy.owner, policy.name)).collect();
         assert_eq!(told, ["Role r p"]);
-        let after = Deployed::of_template(&of_import).unwrap().template_after(&of_import);
+        let after = Deployed::from_template(&of_import).unwrap().template_after(&of_import);
         assert_eq!(copied_policies(&after), [InlinePolicy { document: json!({}), ..policies[0].clone() }]);
         let queue = json!({
             "Type": "AWS::SQS::Queue", "DeletionPolicy": "Retain", "Properties": {"DelaySeconds": 5},
             "Metadata": {"cdkd:imported": true},
         });
         assert_eq!(of_import["Resources"]["Q"], queue);
-        let mut deployed = Deployed::of_template(&of_import).unwrap();
-        assert_eq!((&deployed.template, Deployed::of_template(&template)), (&template, None));
+        let mut deployed = Deployed::from_template(&of_import).unwrap();
+        assert_eq!((&deployed.template, Deployed::from_template(&template)), (&template, None));
         deployed.parameters = Map::from_iter([
             ("Size".into(), json!(2)),
             ("Zones".into(), json!(["a", "b"])),
@@ -785,7 +785,7 @@ mod tests {
             "TopicName": [{"Fn::ImportValue": "x"}], "KmsMasterKeyId": {"Fn::ImportValue": "unknown"},
         }});
         let plan = plan(&[("T", "AWS::SNS::Topic", "arn:t", json!({}))], &json!({"Resources": {"T": topic}}));
-        let deployed = Deployed::of_template(&plan.unwrap().template).unwrap();
+        let deployed = Deployed::from_template(&plan.unwrap().template).unwrap();
         let preview = deployed.preview(&Map::from_iter([("x".to_owned(), json!("one"))]));
         let properties = &preview["Resources"]["T"]["Properties"];
         let unknown = json!({"Fn::ImportValue": "unknown"});
@@ -817,25 +817,25 @@ mod tests {
         let plans = release(&account(), &key("Web"), &deployed).unwrap();
         let names: Vec<&str> = plans.iter().map(|plan| plan.name.as_str()).collect();
         assert_eq!(names, ["Web-Child", "Web"]);
-        let of_child = Deployed::of_template(&plans[0].template).unwrap();
+        let of_child = Deployed::from_template(&plans[0].template).unwrap();
         assert_eq!((&of_child.parameters["Size"], &of_child.tags["a"]), (&json!("2"), &json!("b")));
 
         let HandBack { imported, template, .. } = &plans[1];
         assert!(imported.is_empty());
         assert_eq!(template["Resources"]["CdkdRelease"]["Type"], "AWS::CloudFormation::WaitConditionHandle");
-        let of_root = Deployed::of_template(template).unwrap();
-        assert_eq!(of_root.unused, ["cdkd-resource-Web-Handle"]);
-        assert_eq!(of_root.nested().collect::<Vec<_>>(), ["Web-Child"]);
-        let moved = of_root.missing(template);
+        let deployed_root = Deployed::from_template(template).unwrap();
+        assert_eq!(deployed_root.unused, ["cdkd-resource-Web-Handle"]);
+        assert_eq!(deployed_root.nested().collect::<Vec<_>>(), ["Web-Child"]);
+        let moved = deployed_root.missing(template);
         assert_eq!((moved[0].stack.as_str(), moved.len()), ("cdkd-resource-Web-Group", 2));
         assert_eq!(moved[0].resource.identifier["AutoScalingGroupName"], "group");
         assert_eq!(moved[0].definition["Properties"], json!({"MinSize": 1}));
 
         let mut after = template.clone();
         after["Resources"]["Child"] = json!({"Properties": {"TemplateURL": "https://new"}});
-        assert_eq!(of_root.missing(&after).len(), 1);
+        assert_eq!(deployed_root.missing(&after).len(), 1);
         assert_eq!(
-            of_root.template_after(&after)["Resources"]["Child"]["Properties"]["TemplateURL"],
+            deployed_root.template_after(&after)["Resources"]["Child"]["Properties"]["TemplateURL"],
             "https://new"
         );
         let grandchild = deployed["Child"].clone();

@@ -23,7 +23,7 @@ use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::import_template::properties_with_stand_ins;
 use crate::stack_plan::live::properties::{ForeignTexts, LiveModel, has_hidden_text};
-use crate::stack_plan::live::resource::{Resource, of_state};
+use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::STACK_PREFIX;
@@ -46,7 +46,7 @@ pub fn resources_to_read(record: &Record) -> Vec<Resource> {
     let mut resources = Vec::new();
     for (logical_id, state) in record.resource_states() {
         if import_may_write(state.type_name()) && Address::from_state(state).is_none() {
-            resources.extend(of_state(logical_id, state).unwrap_or_default());
+            resources.extend(readable_resources(logical_id, state).unwrap_or_default());
         }
     }
     resources
@@ -281,7 +281,7 @@ mod tests {
     }
 
     fn last(plan: &HandBack) -> Value {
-        Deployed::of_template(&plan.template).unwrap().template["Resources"]["R"]["Properties"].take()
+        Deployed::from_template(&plan.template).unwrap().template["Resources"]["R"]["Properties"].take()
     }
 
     #[test]

@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     fn run(machine: &str) -> Run {
-        Run::of_execution(&format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-{machine}:e"))
+        Run::from_execution(&format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-{machine}:e"))
             .unwrap()
     }
 

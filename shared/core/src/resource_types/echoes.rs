@@ -16,14 +16,14 @@ fn remove(model: &mut Value, desired: &Value, names: &[&str]) {
 }
 
 /// A stage that deploys by itself accepts no deployment.
-pub(super) fn of_stage(model: &mut Value, desired: &Value) {
+pub(super) fn trim_stage(model: &mut Value, desired: &Value) {
     if model["AutoDeploy"] == true {
         remove(model, desired, &["DeploymentId"]);
     }
 }
 
 /// Glue returns the capacity of a job in three forms, and accepts one.
-pub(super) fn of_job(model: &mut Value, desired: &Value) {
+pub(super) fn trim_job(model: &mut Value, desired: &Value) {
     let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
     if sets_capacity {
         remove(model, desired, &["NumberOfWorkers", "WorkerType"]);
@@ -35,7 +35,7 @@ pub(super) fn of_job(model: &mut Value, desired: &Value) {
 }
 
 /// A domain returns an option that newer versions of its engine do not know, and features that most instances do not have.
-pub(super) fn of_domain(model: &mut Value, desired: &Value) {
+pub(super) fn trim_domain(model: &mut Value, desired: &Value) {
     if is_switched_off(&model["AIMLOptions"]) {
         remove(model, desired, &["AIMLOptions"]);
     }
@@ -45,28 +45,28 @@ pub(super) fn of_domain(model: &mut Value, desired: &Value) {
 }
 
 /// A listener rule returns each condition in an old and a new form, and accepts one.
-pub(super) fn of_listener_rule(model: &mut Value, desired: &Value) {
+pub(super) fn trim_listener_rule(model: &mut Value, desired: &Value) {
     if let Some(conditions) = desired.get("Conditions") {
         model["Conditions"] = conditions.clone();
     }
 }
 
 /// A service that runs on every instance accepts no number of tasks.
-pub(super) fn of_service(model: &mut Value, desired: &Value) {
+pub(super) fn trim_service(model: &mut Value, desired: &Value) {
     if model["SchedulingStrategy"] == "DAEMON" {
         remove(model, desired, &["DesiredCount"]);
     }
 }
 
 /// A health check by TCP accepts nothing about HTTP.
-pub(super) fn of_target_group(model: &mut Value, desired: &Value) {
+pub(super) fn trim_target_group(model: &mut Value, desired: &Value) {
     if model["HealthCheckProtocol"] == "TCP" {
         remove(model, desired, &["HealthCheckPath", "Matcher"]);
     }
 }
 
 /// Every volume returns its speed, and only some types accept one.
-pub(super) fn of_volume(model: &mut Value, desired: &Value) {
+pub(super) fn trim_volume(model: &mut Value, desired: &Value) {
     let refused: &[&str] = match model["VolumeType"].as_str() {
         Some("gp3") => &[],
         Some("io1" | "io2") => &["Throughput"],
@@ -76,7 +76,7 @@ pub(super) fn of_volume(model: &mut Value, desired: &Value) {
 }
 
 /// A database on gp3 returns its speed, and accepts none below a size that depends on its engine (pulumi-aws-native issue 968).
-pub(super) fn of_database(model: &mut Value, desired: &Value) {
+pub(super) fn trim_database(model: &mut Value, desired: &Value) {
     let has_base_speed = model["Iops"] == 3000 && model["StorageThroughput"] == 125;
     if has_base_speed {
         remove(model, desired, &["Iops", "StorageThroughput"]);

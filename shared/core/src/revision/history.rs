@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     fn digest(number: usize) -> Digest {
-        Digest::of(&number.to_be_bytes())
+        Digest::compute(&number.to_be_bytes())
     }
 
     /// Returns a history whose runs have found these revisions. 0 stands for a new stack.

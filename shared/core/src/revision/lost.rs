@@ -397,7 +397,7 @@ mod tests {
     }
 
     fn digest(hour: i64) -> Digest {
-        Digest::of(&hour.to_be_bytes())
+        Digest::compute(&hour.to_be_bytes())
     }
 
     /// Returns the record that cdkd has written at the end of the deploy of that hour.
@@ -443,7 +443,7 @@ mod tests {
     fn versions(all: &[Value]) -> Versions {
         let version = |document: &Value| {
             let body = document.to_string();
-            StoredVersion::parse(&key(), Digest::of(body.as_bytes()).to_string(), body.as_bytes())
+            StoredVersion::parse(&key(), Digest::compute(body.as_bytes()).to_string(), body.as_bytes())
         };
         let (last, earlier) = all.split_last().unwrap();
         Versions {

@@ -70,7 +70,7 @@ pub struct EncodedRevision {
 
 impl From<Vec<u8>> for EncodedRevision {
     fn from(body: Vec<u8>) -> Self {
-        Self { digest: Digest::of(&body), body }
+        Self { digest: Digest::compute(&body), body }
     }
 }
 

@@ -59,7 +59,7 @@ impl Restoration {
     ///
     /// # Errors
     /// Returns `StateRecordLost` if the bucket no longer has it.
-    pub fn of_last_version(
+    pub fn from_last_version(
         lost: &LostRecord,
         is_in_other_stack: impl Fn(&ResourceState) -> bool,
     ) -> Result<Self> {
@@ -92,7 +92,10 @@ impl Restoration {
     ///
     /// # Errors
     /// Returns `InvalidState` if the record is damaged.
-    pub fn of_present(lost: &LostRecord, is_in_other_stack: impl Fn(&ResourceState) -> bool) -> Result<Self> {
+    pub fn from_present(
+        lost: &LostRecord,
+        is_in_other_stack: impl Fn(&ResourceState) -> bool,
+    ) -> Result<Self> {
         if lost.loss == Loss::Damaged {
             return Err(lost.to_error());
         }
@@ -172,13 +175,13 @@ mod tests {
         let older =
             lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
 
-        let report = Restoration::of_last_version(&older, |_| false).unwrap().report;
+        let report = Restoration::from_last_version(&older, |_| false).unwrap().report;
         assert_eq!(report.restored, ["New"]);
         assert_eq!(report.forgotten, ["Moved"]);
-        assert!(Restoration::of_last_version(&lost(Loss::Missing, None, None), |_| false).is_err());
+        assert!(Restoration::from_last_version(&lost(Loss::Missing, None, None), |_| false).is_err());
 
         let imported_elsewhere =
-            Restoration::of_last_version(&older, |state| state.id().as_str() == "New").unwrap();
+            Restoration::from_last_version(&older, |state| state.id().as_str() == "New").unwrap();
         assert_eq!(imported_elsewhere.record.addresses().collect::<Vec<_>>(), ["Kept"]);
         assert_eq!(imported_elsewhere.report.forgotten, ["Moved", "New"]);
     }
@@ -189,16 +192,16 @@ mod tests {
 
         let older =
             lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
-        let accepted = Restoration::of_present(&older, is_in_other_stack).unwrap();
+        let accepted = Restoration::from_present(&older, is_in_other_stack).unwrap();
         assert_eq!(accepted.record.addresses().collect::<Vec<_>>(), ["Kept"]);
         assert_eq!(accepted.report.forgotten, ["Moved", "New"]);
 
         let copied = lost(Loss::OfAnotherStack, Some(record("Prod", &["Kept", "Moved"])), None);
-        let accepted = Restoration::of_present(&copied, is_in_other_stack).unwrap();
+        let accepted = Restoration::from_present(&copied, is_in_other_stack).unwrap();
         assert!(accepted.is_deleted && accepted.record.is_empty());
 
         let renamed = lost(Loss::OfAnotherStack, Some(record("Old", &["Kept"])), None);
-        let accepted = Restoration::of_present(&renamed, is_in_other_stack).unwrap();
+        let accepted = Restoration::from_present(&renamed, is_in_other_stack).unwrap();
         assert!(
             !accepted.is_deleted && accepted.record.belongs_to(&key("Dev")) && accepted.record.len() == 1
         );

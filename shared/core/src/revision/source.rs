@@ -79,7 +79,7 @@ impl RevisionSource {
             Kind::Stored(digest) => {
                 let place = self.key.revision(&self.prefix, digest);
                 let body = objects.get(&place).ok_or_else(|| self.mismatch("it is missing"))?;
-                if Digest::of(body) != *digest {
+                if Digest::compute(body) != *digest {
                     return Err(self.mismatch("it was changed after it was written"));
                 }
                 format::read(body).map_err(|why| {

@@ -38,7 +38,7 @@ struct Bucket {
 
 impl Bucket {
     /// Returns a stack as an earlier version of cdkd has deployed it.
-    fn of_earlier_version() -> Self {
+    fn from_earlier_version() -> Self {
         let mut bucket = Self::default();
         bucket.change(|records| {
             records.record.put_resource(&"Child".into(), ResourceState::new(NESTED, "arn:child"));
@@ -53,7 +53,7 @@ impl Bucket {
     }
 
     fn deployed() -> Self {
-        let mut bucket = Self::of_earlier_version();
+        let mut bucket = Self::from_earlier_version();
         let EncodedRevision { digest, body } = revision().encode();
         bucket.objects.insert(key().revision("cdkd", &digest), body);
         let records = bucket.change(|records| records.switch_to(digest));
@@ -146,7 +146,7 @@ fn e50_a_revision_does_not_belong_to_a_record_that_another_tool_has_changed() {
 
 #[test]
 fn e50_a_stack_that_is_taken_over_has_no_revision() {
-    for bucket in [Bucket::deployed(), Bucket::of_earlier_version()] {
+    for bucket in [Bucket::deployed(), Bucket::from_earlier_version()] {
         let mut adopted = bucket.clone().overwrite("", |record| record["version"] = json!(16));
         let converted = convert(&"123456789012".parse().unwrap(), &key(), &adopted.records[""]).unwrap();
         adopted.records.insert(StackPath::ROOT, converted);
@@ -171,7 +171,7 @@ fn a_revision_that_is_missing_or_changed_is_refused() {
 #[test]
 fn a_revision_is_built_from_what_an_earlier_version_has_kept() {
     let expected = Revision { notification_arns: Vec::new(), ..revision() };
-    assert_eq!(Bucket::of_earlier_version().read().unwrap().encode(), expected.clone().encode());
+    assert_eq!(Bucket::from_earlier_version().read().unwrap().encode(), expected.clone().encode());
 
     // That version of cdkd has deployed the stack again, and has kept the digest of our revision.
     let mut bucket = Bucket::deployed().overwrite("", |record| record["deploy"]["tags"] = json!({"a": "b"}));
@@ -212,7 +212,7 @@ fn only_the_named_revision_and_the_attempts_of_existing_stacks_stay() {
     let records = Bucket::deployed().change(|_| ());
     for (place, is_deleted) in [
         (key().revision("cdkd", &revision().encode().digest), false),
-        (key().revision("cdkd", &Digest::of(b"earlier")), true),
+        (key().revision("cdkd", &Digest::compute(b"earlier")), true),
         (StackPath::from("Child").record_key(&key()).attempted_template("cdkd"), false),
         (StackPath::from("Retained").record_key(&key()).attempted_template("cdkd"), true),
     ] {

@@ -110,7 +110,7 @@ pub fn destroy_of(group: &BTreeSet<RecordKey>, end: Timestamp, now: Timestamp) -
     };
     let stacks: Vec<String> = group.iter().map(ToString::to_string).collect();
     let days_late = now.since(end).as_secs() / DAY.as_secs();
-    let attempt = Digest::of(format!("{} {} {days_late}", stacks.join(" "), end.as_millis()).as_bytes());
+    let attempt = Digest::compute(format!("{} {} {days_late}", stacks.join(" "), end.as_millis()).as_bytes());
     (format!("expiry-{attempt}").chars().take(NAME_LENGTH).collect(), input)
 }
 

@@ -104,7 +104,7 @@ impl UnplannedStack {
                     && read.source.region.as_str() == listed.source_region
             })
         };
-        let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());
+        let listed = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
         self.has_left_over_imports()
             || listed.flat_map(|reads| reads.output_reads).any(|read| !is_wanted(&read))
     }
@@ -113,14 +113,14 @@ impl UnplannedStack {
     /// imports.
     pub fn has_left_over_imports(&self) -> bool {
         let wanted = self.reads().exports;
-        let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());
+        let listed = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
         listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(import.export()))
     }
 
     /// Whether the stack holds only the values that the plan imports and reads, and has them from the same stacks.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
         self.records().all(|(path, record)| {
-            let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else {
+            let (Ok(before), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
                 return false;
             };
             let mut outputs = part.reads.read_values.iter();
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn nested_stacks_count_as_their_roots() {
         let imports = [("Web~Api", ("X", "Net~Vpc")), ("Net", ("X", "Net~Vpc")), ("Far", ("Y", "Web"))];
-        let records =
-            imports.map(|(name, import)| (key(name), RecordReferences::of(&consumer(name, &[import]))));
+        let records = imports
+            .map(|(name, import)| (key(name), RecordReferences::from_record(&consumer(name, &[import]))));
         let mut producers = Producers::default();
         producers.add(records.iter().map(|(key, record)| (key, Ok(record))), &[]);
         assert_eq!(producers.consumers_of(&[key("Net")].into()).collect::<Vec<_>>(), [&key("Web")]);

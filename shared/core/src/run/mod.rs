@@ -151,7 +151,7 @@ impl Run {
     ///
     /// An execution of `cdkd-plan` is always a dry run. Its name gets a prefix that no execution can have, so that whoever may
     /// only plan cannot overwrite the documents of a deploy (requirement U8).
-    pub fn of_execution(arn: &str) -> Option<Self> {
+    pub fn from_execution(arn: &str) -> Option<Self> {
         let (_, of_machine) = arn.split_once(":execution:cdkd-")?;
         let (machine, name) = of_machine.split_once(':')?;
         let operation = match machine {
@@ -261,7 +261,7 @@ pub(crate) fn unknown_stack(key: &RecordKey) -> Error {
 /// # Errors
 /// Returns `RunDocumentChanged` if it was changed since.
 pub fn check(key: &str, body: &[u8], expected: Option<&Digest>) -> Result<()> {
-    if expected == Some(&Digest::of(body)) {
+    if expected == Some(&Digest::compute(body)) {
         return Ok(());
     }
     Err(Error::new(Code::RunDocumentChanged, format!("cdkd's working file `{key}` in S3 was changed while this run was in progress"))
@@ -291,7 +291,7 @@ fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
 /// Returns the bytes of a document and their digest.
 pub fn write<D: Document>(document: &D) -> (Vec<u8>, Digest) {
     let body = document.encode();
-    let digest = Digest::of(&body);
+    let digest = Digest::compute(&body);
     (body, digest)
 }
 
@@ -310,7 +310,7 @@ mod tests {
     document!(Note, "note.json", execution);
 
     fn run(name: &str) -> Run {
-        Run::of_execution(&format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}"))
+        Run::from_execution(&format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}"))
             .unwrap()
     }
 
@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn runs_are_told_by_their_executions() {
-        let of = |machine: &str| Run::of_execution(&format!("arn:aws:states:r:1:execution:{machine}:e"));
+        let of = |machine: &str| Run::from_execution(&format!("arn:aws:states:r:1:execution:{machine}:e"));
         assert_eq!(
             of("cdkd-destroy").map(|run| (run.name, run.operation)),
             Some(("e".into(), RunOperation::Destroy))

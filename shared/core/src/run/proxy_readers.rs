@@ -25,14 +25,15 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let root = tree.stack(&StackPath::ROOT)?;
         let references = listing.references(&root.template.output_references(&root.conditions));
-        let removed = RemovedResources::of(plan.steps(), &self.record);
+        let removed = RemovedResources::from_deletes(plan.steps(), &self.record);
         let doubtful = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
-        let at_risk = RemovedResources::of_steps(doubtful, &self.record);
+        let at_risk = RemovedResources::from_steps(doubtful, &self.record);
 
         let mut warnings = Vec::new();
         for (name, value) in self.record.outputs().iter().filter(|(name, _)| read.contains(*name)) {
-            let named =
-                |resources: &RemovedResources| resources.named(value, None, references.of(name)).cloned();
+            let named = |resources: &RemovedResources| {
+                resources.named(value, None, references.named_by(name)).cloned()
+            };
             let outcome = match listing.entries.get(name) {
                 None => "is removed".to_owned(),
                 Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,

@@ -174,7 +174,7 @@ mod tests {
         let elsewhere = RecordKey::parse("Dev-Api", "eu-west-1").unwrap();
         let stacks =
             [(key("Old"), "shop"), (key("Foreign"), "other"), (elsewhere, "shop"), (key("Renamed"), "shop")];
-        let stored = stacks.map(|(key, app)| (key, RecordReferences::of(&record(app, "Dev"))));
+        let stored = stacks.map(|(key, app)| (key, RecordReferences::from_record(&record(app, "Dev"))));
         let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
         with_pruning(true, |pruning| assert_eq!(pruning.candidates(&records), [&key("Old")]));
     }

@@ -115,7 +115,7 @@ impl UnplannedStack {
         }
 
         let mut spared = match self.restoration() {
-            Some(restoration) => SparedLeftovers::of_rollback(&plan.deletes, restoration),
+            Some(restoration) => SparedLeftovers::for_rollback(&plan.deletes, restoration),
             None => SparedLeftovers::default(),
         };
         spared.add_those_without_consent(plan, &self.record, &self.allowed_leftovers);

@@ -155,8 +155,10 @@ impl UnplannedStack {
         }
 
         let wanted = self.reads().exports;
-        let imports =
-            self.records().filter_map(|(_, record)| Reads::of(record).ok()).flat_map(|reads| reads.imports);
+        let imports = self
+            .records()
+            .filter_map(|(_, record)| Reads::from_record(record).ok())
+            .flat_map(|reads| reads.imports);
         imports.map(|import| import.export().clone()).filter(|name| !wanted.contains_key(name)).collect()
     }
 
@@ -294,7 +296,7 @@ impl UnplannedStack {
     /// Refuses imports of retired exports that are not on record.
     pub(crate) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
         let is_known = |name: &ExportName| {
-            self.records().filter_map(|(_, record)| Reads::of(record).ok()).any(|reads| {
+            self.records().filter_map(|(_, record)| Reads::from_record(record).ok()).any(|reads| {
                 reads.imports.iter().any(|import| import.export() == name)
                     || reads.cfn_imports.iter().any(|import| import.export() == name)
             })

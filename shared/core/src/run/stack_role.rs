@@ -13,7 +13,7 @@ use crate::state::tree::NESTED;
 use crate::state::{Attempt, Deploy, Record};
 
 /// Returns the role of a destroy. A stack without a revision has to be destroyed too, so the record has a copy of the role.
-pub fn of_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn> {
+pub fn for_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn> {
     match revision {
         Some(revision) if Safeguard::KeepRoleUntilPublished.is_on() => revision.role,
         _ => record.deploy()?.role,
@@ -22,7 +22,7 @@ pub fn of_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn
 
 /// Returns the role with which a run finishes the work of an earlier one. `has_open_calls` says whether that one has calls without an
 /// outcome.
-pub fn of_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
+pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
     let deploy = record.deploy()?;
     match deploy.attempt {
         Some(attempt) if has_open_calls => attempt.role,
@@ -78,9 +78,9 @@ mod tests {
         let before = records.record.clone();
         for other in [None, role("wrong")] {
             assert!(note(&mut records, other.as_ref(), "id") && !note(&mut records, other.as_ref(), "id"));
-            assert_eq!(of_recovery(&records.record, true), other);
-            assert_eq!(of_recovery(&records.record, false), role("team"));
-            assert_eq!(of_destroy(&records.record, None), role("team"));
+            assert_eq!(for_recovery(&records.record, true), other);
+            assert_eq!(for_recovery(&records.record, false), role("team"));
+            assert_eq!(for_destroy(&records.record, None), role("team"));
         }
         let mut destroyed = records.clone();
         assert!(note(&mut destroyed, role("team").as_ref(), "id"));

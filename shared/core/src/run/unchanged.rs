@@ -32,7 +32,7 @@ pub struct UnchangedStacks {
 document!(UnchangedStacks, "unchanged.json", execution);
 
 impl UnchangedStacks {
-    pub fn of(&self, key: &RecordKey) -> Option<&(StackSummary, StackReport)> {
+    pub fn result_for(&self, key: &RecordKey) -> Option<&(StackSummary, StackReport)> {
         self.stacks.iter().find(|(summary, _)| summary.stack == key.stack && summary.region == key.region)
     }
 
@@ -46,7 +46,7 @@ impl UnchangedStacks {
             let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
             let instead = |need: &String| through.get(need).cloned().unwrap_or_else(|| [need.clone()].into());
             let needs: BTreeSet<String> = stack.needs.iter().flat_map(instead).collect();
-            if self.of(&key).is_some() {
+            if self.result_for(&key).is_some() {
                 through.insert(id(&key), needs);
             } else if stack.needs.iter().any(|need| through.contains_key(need)) {
                 found.insert(key, needs);

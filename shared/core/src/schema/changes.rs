@@ -8,7 +8,7 @@ use crate::resource_types::facts;
 /// Returns the top-level properties that differ: first those in `desired`, in their order, then those that
 /// are removed. The type of a scalar counts unless CloudFormation converts it for this type of resource.
 pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> {
-    let properties = ValueType::of_resource(type_name);
+    let properties = ValueType::for_resource(type_name);
     let nothing = Map::new();
     let before = before.as_object().unwrap_or(&nothing);
     let desired = desired.as_object().unwrap_or(&nothing);

@@ -325,7 +325,7 @@ impl TypeSchema {
     }
 
     fn differs_at(&self, path: &PropertyPath, old: &Value, new: &Value) -> bool {
-        path.differs_as(ValueType::of_schema(self), old, new)
+        path.differs_as(ValueType::from_schema(self), old, new)
     }
 
     /// Whether the schema says of a change that it needs a new resource, or may need one.

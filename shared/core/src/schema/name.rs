@@ -216,12 +216,12 @@ struct Pattern {
 struct CharacterSet(u128);
 
 impl CharacterSet {
-    fn of(text: &str) -> Self {
+    fn from_text(text: &str) -> Self {
         Self(text.bytes().filter(u8::is_ascii).fold(0, |set, byte| set | 1 << byte))
     }
 
     fn contains_all(self, text: &str) -> bool {
-        let wanted = Self::of(text).0;
+        let wanted = Self::from_text(text).0;
         self.0 & wanted == wanted
     }
 }
@@ -264,7 +264,7 @@ impl Pattern {
 /// Parses `[…]` or `\w`. Returns the characters and the rest of the pattern.
 fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
     if let Some(rest) = text.strip_prefix("\\w") {
-        return Some((CharacterSet::of(&[LOWER, UPPER, DIGITS, "_"].concat()), rest));
+        return Some((CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()), rest));
     }
     let mut chars = text.strip_prefix('[')?.chars().peekable();
     let mut set = 0_u128;
@@ -276,21 +276,21 @@ fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
             '^' if first => return None,
             ']' => break,
             '\\' => match chars.next()? {
-                'w' => set |= CharacterSet::of(&[LOWER, UPPER, DIGITS, "_"].concat()).0,
-                'd' => set |= CharacterSet::of(DIGITS).0,
-                's' => set |= CharacterSet::of(" ").0,
+                'w' => set |= CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()).0,
+                'd' => set |= CharacterSet::from_text(DIGITS).0,
+                's' => set |= CharacterSet::from_text(" ").0,
                 escaped if escaped.is_ascii_alphanumeric() => return None,
-                escaped => set |= CharacterSet::of(&escaped.to_string()).0,
+                escaped => set |= CharacterSet::from_text(&escaped.to_string()).0,
             },
             '-' if last.is_some() && chars.peek().is_some_and(|next| *next != ']' && *next != '\\') => {
                 let from = last?;
                 let to = chars.next()?;
-                set |= (from..=to).fold(0, |set, c| set | CharacterSet::of(&c.to_string()).0);
+                set |= (from..=to).fold(0, |set, c| set | CharacterSet::from_text(&c.to_string()).0);
                 last = None;
                 first = false;
                 continue;
             }
-            c => set |= CharacterSet::of(&c.to_string()).0,
+            c => set |= CharacterSet::from_text(&c.to_string()).0,
         }
         last = (c != '\\').then_some(c);
         first = false;

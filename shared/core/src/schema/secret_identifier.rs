@@ -50,7 +50,7 @@ impl<'a> SecretIdentifier<'a> {
     }
 
     fn digest(self) -> String {
-        let of = |plain: &str| format!("{DIGEST}{:.32}", Digest::of(plain.as_bytes()).to_string());
+        let of = |plain: &str| format!("{DIGEST}{:.32}", Digest::compute(plain.as_bytes()).to_string());
         self.credential().map_or_else(|| self.last.to_owned(), of)
     }
 }

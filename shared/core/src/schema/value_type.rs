@@ -27,12 +27,12 @@ impl ValueType<'static> {
     pub const OPEN: Self = Self { shapes: "", shape: Shape::Open };
 
     /// Returns the type of the properties of a resource. A custom resource and a nested stack get each scalar as a text.
-    pub fn of_resource(type_name: &str) -> Self {
+    pub fn for_resource(type_name: &str) -> Self {
         if is_custom(type_name) || facts(type_name).request.gets_only_texts {
             return Self::TEXT;
         }
         match lookup(type_name) {
-            Some(Cow::Borrowed(schema)) => Self::of_schema(schema),
+            Some(Cow::Borrowed(schema)) => Self::from_schema(schema),
             _ => Self::OPEN,
         }
     }
@@ -40,7 +40,7 @@ impl ValueType<'static> {
 
 impl<'s> ValueType<'s> {
     /// Returns the type of the properties that a schema describes.
-    pub fn of_schema(schema: &'s TypeSchema) -> Self {
+    pub fn from_schema(schema: &'s TypeSchema) -> Self {
         Self { shapes: schema.shapes.as_str(), shape: Shape::Object(0) }
     }
 
@@ -101,7 +101,7 @@ mod tests {
     /// Whether a resource stays the same if the scalar `7` in its properties becomes `"7"`.
     fn ignores_quotes(type_name: &str, properties: &Value) -> bool {
         let quoted: Value = properties.to_string().replace('7', "\"7\"").parse().unwrap();
-        ValueType::of_resource(type_name).is_same(properties, &quoted)
+        ValueType::for_resource(type_name).is_same(properties, &quoted)
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub struct StackVerdicts {
 }
 
 impl StackVerdicts {
-    pub fn of(examined: &[Examined]) -> Self {
+    pub fn from_examined(examined: &[Examined]) -> Self {
         let found = examined.iter().flat_map(|one| &one.secrets);
         Self {
             leaked: found.map(|secret| secret.reference.clone()).collect(),
@@ -321,13 +321,13 @@ mod tests {
         let key = RecordKey::parse("Shop", "us-east-1").unwrap();
         let revision = |value: Value| {
             let body = json!({ "templates": { "": value } }).to_string().into_bytes();
-            (key.revision("cdkd", &Digest::of(&body)), body)
+            (key.revision("cdkd", &Digest::compute(&body)), body)
         };
         let earlier = revision(json!("typed-earlier"));
         let deployed = revision(json!(["typed-now", { "Fn::GetAtt": ["Lookup", "Used"] }]));
         let record = json!({
             "version": 9, "stackName": "Shop", "region": "us-east-1", "outputs": {}, "lastModified": 1,
-            "deploy": { "stackId": "id", "revision": Digest::of(&deployed.1) },
+            "deploy": { "stackId": "id", "revision": Digest::compute(&deployed.1) },
             "resources": {
                 "Files": { "resourceType": "AWS::S3::Bucket", "physicalId": "shop-files-1", "properties": {} },
                 "Lookup": {

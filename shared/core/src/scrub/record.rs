@@ -343,7 +343,7 @@ impl RecordCleaner<'_> {
             this.cleaner.node(sent.clone(), wanted.as_ref(), Field::Property(&schema))
         });
         if properties != sent
-            && let Ok((marked, placeholders)) = SecretPlaceholders::of(&properties)
+            && let Ok((marked, placeholders)) = SecretPlaceholders::substitute(&properties)
         {
             state.insert("properties".into(), placeholders.stored(&marked));
             let notes = placeholders.notes(&marked);

@@ -28,7 +28,7 @@ mod tests {
         let key = RecordKey::parse("Web", "eu-west-1").unwrap();
         let mut records = StackRecords::new(&key, BTreeMap::new());
         records.record.set_deploy(&Deploy::default());
-        records.switch_to(Digest::of(b"revision"));
+        records.switch_to(Digest::compute(b"revision"));
         let record = records.writes(false).remove(0).record.unwrap().to_bytes();
         let of_tool =
             String::from_utf8_lossy(&record).replace(r#""outputs": {}"#, r#""outputs": {"A": "a"}"#);

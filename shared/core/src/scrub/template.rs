@@ -185,7 +185,7 @@ impl Imports for NotRead {
 }
 
 fn not_read() -> Node {
-    Node::Text(Text::of_unknown(Reason::Other("a value of another stack".to_owned())))
+    Node::Text(Text::from_unknown(Reason::Other("a value of another stack".to_owned())))
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ const BASE64: &str = "Fn::Base64";
 
 /// Returns the name of a new store. A repeated try has to give the same `seed`.
 pub fn name(seed: &str) -> String {
-    PREFIX.chars().chain(Digest::of(seed.as_bytes()).to_string().chars().take(32)).collect()
+    PREFIX.chars().chain(Digest::compute(seed.as_bytes()).to_string().chars().take(32)).collect()
 }
 
 /// Returns the store and the field of the first reference to any store in a text.

@@ -43,8 +43,8 @@ const TOKEN_PREFIXES: &[&str] = &[
 const SIGNING_PARAMETERS: &[&str] = &["auth", "key", "sig", "signature"];
 
 impl FieldKind {
-    pub fn of(key: &str, value: &str) -> Self {
-        let by_value = Self::of_value(key, value);
+    pub fn classify(key: &str, value: &str) -> Self {
+        let by_value = Self::classify_value(key, value);
 
         // A password may look like the name of a host, but not like a URL or an ARN.
         let says_where = is_address(value) && value.contains(':');
@@ -61,7 +61,7 @@ impl FieldKind {
         if mentions_password(key) && !is_sentence_or_path { Self::Random } else { Self::Setting }
     }
 
-    fn of_value(key: &str, value: &str) -> Self {
+    fn classify_value(key: &str, value: &str) -> Self {
         let is_authorization =
             value.strip_prefix("Basic ").or_else(|| value.strip_prefix("Bearer ")).is_some_and(looks_random);
         if is_authorization || value.contains("PRIVATE KEY-----") {
@@ -72,29 +72,29 @@ impl FieldKind {
         }
 
         let kinds: Vec<Self> = if let Ok(Value::Object(members)) = serde_json::from_str(value) {
-            members.iter().map(|(name, member)| Self::of_member(name, member)).collect()
+            members.iter().map(|(name, member)| Self::classify_member(name, member)).collect()
         } else {
             let items = Zeroizing::new(value.replace(" = ", "="));
-            items.split([' ', '\n', ',', ';', '|']).map(|item| Self::of_item(key, item)).collect()
+            items.split([' ', '\n', ',', ';', '|']).map(|item| Self::classify_item(key, item)).collect()
         };
         kinds.into_iter().max().unwrap_or(Self::Setting)
     }
 
-    fn of_member(name: &str, member: &Value) -> Self {
+    fn classify_member(name: &str, member: &Value) -> Self {
         match member {
-            Value::String(text) if !text.is_empty() => Self::of(name, text),
-            Value::Object(_) | Value::Array(_) => Self::of("", &member.to_string()),
+            Value::String(text) if !text.is_empty() => Self::classify(name, text),
+            Value::Object(_) | Value::Array(_) => Self::classify("", &member.to_string()),
             _ => Self::Setting,
         }
     }
 
     /// Judges one item of a list, a sentence or a connection string.
-    fn of_item(key: &str, item: &str) -> Self {
+    fn classify_item(key: &str, item: &str) -> Self {
         if assigns_credential(item) || has_password_before_host(item) {
             return Self::Credential;
         }
         if let Some((_, url)) = item.split_once("://") {
-            return Self::of_url(key, url, is_address(item));
+            return Self::classify_url(key, url, is_address(item));
         }
         if is_address(item) || !looks_random(item) && !looks_like_password(item) {
             return Self::Setting;
@@ -105,7 +105,7 @@ impl FieldKind {
     }
 
     /// Judges a URL without its scheme. The name of its host may look as it likes, because DNS keeps no secrets.
-    fn of_url(key: &str, url: &str, is_plain_address: bool) -> Self {
+    fn classify_url(key: &str, url: &str, is_plain_address: bool) -> Self {
         let (authority, path) = url.split_once('/').unwrap_or((url, ""));
         if authority.rsplit_once('@').is_some_and(|(user, _)| looks_random(user)) {
             return Self::Credential;
@@ -256,7 +256,7 @@ mod tests {
         for text in generated() {
             for (key, value) in fields {
                 let value = value.replace("{}", &text);
-                assert_eq!(FieldKind::of(key, &value), expected, "{key}: {value}");
+                assert_eq!(FieldKind::classify(key, &value), expected, "{key}: {value}");
             }
         }
     }
@@ -360,7 +360,7 @@ mod tests {
             ("ACCESS_TOKEN_COOKIE", "access_token"),
             ("ORDER_NUMBER", "^[A-Z]{2}[0-9]{8}$"),
         ] {
-            assert_eq!(FieldKind::of(key, value), FieldKind::Setting, "{key}");
+            assert_eq!(FieldKind::classify(key, value), FieldKind::Setting, "{key}");
         }
     }
 }

@@ -33,7 +33,7 @@ impl SecretPlaceholders {
     ///
     /// # Errors
     /// Returns the reason of the first unknown part.
-    pub fn of(node: &Node) -> Result<(Value, Self), Reason> {
+    pub fn substitute(node: &Node) -> Result<(Value, Self), Reason> {
         let mut placeholders = Self::default();
         let value = placeholders.replace_secrets(node)?;
         Ok((value, placeholders))
@@ -166,7 +166,7 @@ pub(crate) fn has_placeholder(text: &str) -> bool {
 
 /// Returns the note that a record needs next to the stored form of a string, if it needs one.
 pub fn note(node: &Node) -> Option<Value> {
-    let (value, placeholders) = SecretPlaceholders::of(node).ok()?;
+    let (value, placeholders) = SecretPlaceholders::substitute(node).ok()?;
     placeholders.notes(&value).shift_remove("")
 }
 
@@ -264,7 +264,7 @@ mod tests {
             .into_iter()
             .collect(),
         );
-        let (value, placeholders) = SecretPlaceholders::of(&node).unwrap();
+        let (value, placeholders) = SecretPlaceholders::substitute(&node).unwrap();
         assert_eq!(placeholders.node(&value), node);
         let stored = placeholders.stored(&value);
         assert_eq!(
@@ -286,14 +286,14 @@ mod tests {
     }
 
     fn secret_of_region() -> Node {
-        text([Piece::Secret(Secret::own(TOKEN).of(None, "eu-west-1"))])
+        text([Piece::Secret(Secret::own(TOKEN).located_in(None, "eu-west-1"))])
     }
 
     #[test]
     fn an_unknown_value_has_no_stored_form() {
         let reason = Reason::Other("later".into());
         let node = Node::List(vec![Node::text("a"), text([Piece::Unknown(reason.clone())])]);
-        assert_eq!(SecretPlaceholders::of(&node), Err(reason));
+        assert_eq!(SecretPlaceholders::substitute(&node), Err(reason));
     }
 
     proptest! {
@@ -304,7 +304,7 @@ mod tests {
             let node = text(parts.into_iter().map(|(plain, is_secret)| {
                 if is_secret { secret(&format!("{{{{resolve:ssm-secure:{}}}}}", plain.len())) } else { Piece::Plain(plain) }
             }));
-            let (value, placeholders) = SecretPlaceholders::of(&node).unwrap();
+            let (value, placeholders) = SecretPlaceholders::substitute(&node).unwrap();
             prop_assert_eq!(&placeholders.node(&value), &node);
             let stored = placeholders.stored(&value);
             prop_assert_eq!(&stored, &node.stored().unwrap());

@@ -93,7 +93,7 @@ impl Known {
     fn new(secret: Secret, plain: &str, number: usize) -> Self {
         let (connection, is_setting) = match key_of(&secret) {
             Some(_) if is_kept(&secret) => (false, is_kept_on_suspicion(&secret)),
-            Some(key) => (CONNECTION.contains(&key), FieldKind::of(key, plain) == FieldKind::Setting),
+            Some(key) => (CONNECTION.contains(&key), FieldKind::classify(key, plain) == FieldKind::Setting),
             None => (false, is_address(plain)),
         };
         let sensitivity = if is_setting { Sensitivity::Setting } else { Sensitivity::Credential };
@@ -126,7 +126,7 @@ fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensiti
             || item.rsplit('@').next().is_some_and(is_address)
     };
 
-    match (FieldKind::of(key, plain), is_referred_to) {
+    match (FieldKind::classify(key, plain), is_referred_to) {
         (FieldKind::Setting, false) => Sensitivity::OtherSetting,
         (FieldKind::Setting, true) if plain.split([',', '|']).all(matches_by_chance) => Sensitivity::Setting,
         (FieldKind::Setting | FieldKind::Random, true) if names_resource(key) => Sensitivity::Setting,
@@ -399,7 +399,8 @@ pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
 
 /// Whether neither the key nor the value of a field says that it is a credential.
 pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
-    !is_kept(secret) && key_of(secret).is_some_and(|key| FieldKind::of(key, plain) != FieldKind::Credential)
+    !is_kept(secret)
+        && key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
 }
 
 /// Whether a secret is a field whose key leaves open that its value is a setting.

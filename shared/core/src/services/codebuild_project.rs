@@ -114,7 +114,7 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let name = change.identifier;
-    let mut input = settings(change.desired, |property| change.of(property));
+    let mut input = settings(change.desired, |property| change.affects(property));
     // `UpdateProject` keeps what a request does not mention.
     let gone = |name: &&str| change.before.get(name).is_some() && change.desired.get(name).is_none();
     for name in TYPE.properties.iter().copied().filter(gone) {
@@ -122,18 +122,18 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             input.extend(settings(&json!({ name: default }), |_| true));
         }
     }
-    if change.of("Tags") {
+    if change.affects("Tags") {
         input.insert("tags".into(), all_tags(calls, change)?);
     }
     if !input.is_empty() {
         input.insert("name".into(), json!(name));
         calls.call(CodeBuild.idempotent("UpdateProject"), Value::Object(input))?;
     }
-    if change.of_any(VISIBILITY) {
+    if change.affects_any(VISIBILITY) {
         let arn = arn(calls, name);
         set_visibility(calls, &arn, change.desired)?;
     }
-    if change.of("Triggers") { update_webhook(calls, change) } else { Ok(()) }
+    if change.affects("Triggers") { update_webhook(calls, change) } else { Ok(()) }
 }
 
 /// Returns the tags of the template and those that others have set, because `UpdateProject` replaces all.

@@ -62,14 +62,14 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     know_targets(change.desired)?;
     // A rule on another bus is another rule. Cloud Control says so.
-    if change.of_any(&["EventBusName", "Tags"]) {
+    if change.affects_any(&["EventBusName", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }
     let (bus, name) = place(change.identifier)?;
     let mut rule = change.desired.clone();
     rule["Name"] = json!(name);
     rule["EventBusName"] = json!(bus);
-    if change.of_any(SETTINGS) {
+    if change.affects_any(SETTINGS) {
         put(calls, &rule, false)?;
     }
     let (new, old) = change.items("Targets");

@@ -54,12 +54,12 @@ fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let name = change.identifier;
     let role = change.desired;
-    if change.of("AssumeRolePolicyDocument") {
+    if change.affects("AssumeRolePolicyDocument") {
         let document = document(&role["AssumeRolePolicyDocument"]);
         let input = json!({ "RoleName": name, "PolicyDocument": document });
         calls.call(Iam.idempotent("UpdateAssumeRolePolicy"), input)?;
     }
-    if change.of_any(SETTINGS) {
+    if change.affects_any(SETTINGS) {
         // `UpdateRole` keeps what a request does not mention.
         let mut input = pick(role, &["MaxSessionDuration"]);
         input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION));
@@ -67,7 +67,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         input.insert("Description".into(), json!(text(role, "Description")));
         calls.call(Iam.idempotent("UpdateRole"), Value::Object(input))?;
     }
-    if change.of("PermissionsBoundary") {
+    if change.affects("PermissionsBoundary") {
         if let Some(boundary) = role.get("PermissionsBoundary") {
             let input = json!({ "RoleName": name, "PermissionsBoundary": boundary });
             calls.call(Iam.idempotent("PutRolePermissionsBoundary"), input)?;

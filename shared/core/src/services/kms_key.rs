@@ -83,28 +83,28 @@ fn find_own(calls: &mut Calls<'_>) -> Step<Option<Value>> {
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
-    if change.of_any(&["KeySpec", "KeyUsage", "MultiRegion", "Origin"]) {
+    if change.affects_any(&["KeySpec", "KeyUsage", "MultiRegion", "Origin"]) {
         return Err(Stop::ByCloudControl);
     }
     let id = change.identifier;
     let key = change.desired;
     let is_enabled = key["Enabled"] != false;
-    if change.of("Enabled") && is_enabled {
+    if change.affects("Enabled") && is_enabled {
         calls.call(Kms.idempotent("EnableKey"), json!({ "KeyId": id }))?;
     }
-    if change.of("KeyPolicy") {
+    if change.affects("KeyPolicy") {
         let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
         input.insert("KeyId".into(), json!(id));
         let policy = key.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(calls.task));
         input.insert("Policy".into(), document(&policy));
         calls.call(Kms.idempotent("PutKeyPolicy"), Value::Object(input))?;
     }
-    if change.of("Description") {
+    if change.affects("Description") {
         let input = json!({ "KeyId": id, "Description": text(key, "Description") });
         calls.call(Kms.idempotent("UpdateKeyDescription"), input)?;
     }
     if key["EnableKeyRotation"] == true {
-        if change.of_any(&["EnableKeyRotation", "RotationPeriodInDays"]) {
+        if change.affects_any(&["EnableKeyRotation", "RotationPeriodInDays"]) {
             calls.call(Kms.idempotent("EnableKeyRotation"), rotation(id, key))?;
         }
     } else if change.before["EnableKeyRotation"] == true {
@@ -118,7 +118,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         calls.call(Kms.idempotent("UntagResource"), json!({ "KeyId": id, "TagKeys": gone }))?;
     }
     // The rotation of a disabled key cannot be changed.
-    if change.of("Enabled") && !is_enabled {
+    if change.affects("Enabled") && !is_enabled {
         calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
     }
     Ok(())

@@ -140,8 +140,8 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<Str
     if NEED_THE_HANDLER.iter().any(|name| change.desired.get(name).is_some()) {
         return Err(Stop::ByCloudControl);
     }
-    let code = change.of("Code").then(|| new_code(change).ok_or(Stop::ByCloudControl)).transpose()?;
-    let changed = settings().into_iter().filter(|(name, _)| change.of(name));
+    let code = change.affects("Code").then(|| new_code(change).ok_or(Stop::ByCloudControl)).transpose()?;
+    let changed = settings().into_iter().filter(|(name, _)| change.affects(name));
     let changed: Map<String, Value> = changed
         .map(|(name, default)| {
             let value = change.desired.get(name).filter(|value| **value != json!({}));

@@ -39,7 +39,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
-    if change.of_any(&["KmsKeyId", "LogGroupClass", "Tags"]) {
+    if change.affects_any(&["KmsKeyId", "LogGroupClass", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }
     let name = change.identifier;

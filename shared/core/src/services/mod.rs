@@ -622,12 +622,12 @@ struct Change<'c> {
 }
 
 impl Change<'_> {
-    fn of(&self, property: &str) -> bool {
+    fn affects(&self, property: &str) -> bool {
         self.before.get(property) != self.desired.get(property)
     }
 
-    fn of_any(&self, properties: &[&str]) -> bool {
-        properties.iter().any(|property| self.of(property))
+    fn affects_any(&self, properties: &[&str]) -> bool {
+        properties.iter().any(|property| self.affects(property))
     }
 
     /// Leaves the change to Cloud Control unless only these properties of the type differ. `name` is the property that
@@ -641,9 +641,9 @@ impl Change<'_> {
         let mut all =
             [self.before, self.desired].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
         let is_known = all.all(|property| {
-            properties.contains(&property.as_str()) || !self.of(property) || is_attribute(property)
+            properties.contains(&property.as_str()) || !self.affects(property) || is_attribute(property)
         });
-        if is_known && self.of_any(properties) { Ok(()) } else { Err(Stop::ByCloudControl) }
+        if is_known && self.affects_any(properties) { Ok(()) } else { Err(Stop::ByCloudControl) }
     }
 
     /// Leaves the change to Cloud Control if one of these properties is gone. It then gets a default value,

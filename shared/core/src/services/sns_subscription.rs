@@ -147,11 +147,12 @@ const ATTRIBUTES: &[&str] = &[
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     change.must_keep(ATTRIBUTES)?;
-    if change.of("FilterPolicyScope") {
+    if change.affects("FilterPolicyScope") {
         // Whether the policy or its scope has to change first depends on both.
         return Err(Stop::ByCloudControl);
     }
-    for (name, value) in pick(change.desired, ATTRIBUTES).into_iter().filter(|(name, _)| change.of(name)) {
+    for (name, value) in pick(change.desired, ATTRIBUTES).into_iter().filter(|(name, _)| change.affects(name))
+    {
         let value = document(&value);
         let input =
             json!({ "SubscriptionArn": change.identifier, "AttributeName": name, "AttributeValue": value });

@@ -45,7 +45,7 @@ fn create(calls: &mut Calls<'_>, topic: &Value) -> Step<Value> {
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let arn = change.identifier;
     change.must_keep(ATTRIBUTES)?;
-    for (name, value) in attributes(change.desired, |name| change.of(name)) {
+    for (name, value) in attributes(change.desired, |name| change.affects(name)) {
         let input = json!({ "TopicArn": arn, "AttributeName": name, "AttributeValue": value });
         calls.call(Sns.idempotent("SetTopicAttributes"), input)?;
     }

@@ -89,7 +89,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     let is_setting = |name: &&str| !["QueueName", "Tags"].contains(name);
     change.must_keep(&TYPE.properties.iter().copied().filter(is_setting).collect::<Vec<_>>())?;
     let url = change.identifier;
-    let attributes = attributes(change.desired, |name| change.of(name));
+    let attributes = attributes(change.desired, |name| change.affects(name));
     if !attributes.is_empty() {
         let input = json!({ "QueueUrl": url, "Attributes": attributes });
         calls.call(Sqs.idempotent("SetQueueAttributes"), input)?;

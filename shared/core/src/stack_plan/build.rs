@@ -234,7 +234,7 @@ fn warning_of_type(step: &Step) -> Option<String> {
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     let state = left.before.as_ref()?;
     let is_pending_delete = left.id != left.address;
-    if !is_pending_delete || Remnant::of(state).is_some() {
+    if !is_pending_delete || Remnant::from_state(state).is_some() {
         return None;
     }
 
@@ -519,7 +519,7 @@ impl Planner<'_> {
             return Some(freshness);
         }
 
-        let Some(pin) = self.pins.of(address, state, earlier) else { return Some(freshness) };
+        let Some(pin) = self.pins.pin_for(address, state, earlier) else { return Some(freshness) };
         if let Freshness::Outdated(source) = freshness
             && !is_replaced()
         {

@@ -39,7 +39,11 @@ pub(crate) fn is_other_type_of(
 
 impl ResourceIdentity {
     /// Returns the identity of a resource. Returns `None` if only its create will tell.
-    pub fn of(type_name: &ResourceType, identifier: Option<&PhysicalId>, properties: &Value) -> Option<Self> {
+    pub fn from_properties(
+        type_name: &ResourceType,
+        identifier: Option<&PhysicalId>,
+        properties: &Value,
+    ) -> Option<Self> {
         let facts = facts(type_name);
         // The stored form of a secret does not tell whether two are the same.
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
@@ -99,7 +103,11 @@ pub(crate) fn physical_resources(address: &ResourceAddress, state: &ResourceStat
             identifier.to_string()
         };
         Some(PhysicalResource {
-            identity: ResourceIdentity::of(&type_name, Some(PhysicalId::borrowed(&name)), properties)?,
+            identity: ResourceIdentity::from_properties(
+                &type_name,
+                Some(PhysicalId::borrowed(&name)),
+                properties,
+            )?,
             type_name,
             identifier,
         })
@@ -119,7 +127,7 @@ pub struct Described {
 impl Described {
     pub(crate) fn from_properties(type_name: &ResourceType, properties: Value) -> Option<Self> {
         let identifier = schema::identifier(&*schema::lookup(type_name)?, &properties).map(PhysicalId::from);
-        let identity = ResourceIdentity::of(type_name, identifier.as_ref(), &properties)?;
+        let identity = ResourceIdentity::from_properties(type_name, identifier.as_ref(), &properties)?;
         Some(Self { identity, type_name: type_name.to_owned(), identifier, properties })
     }
 }
@@ -175,7 +183,7 @@ pub fn names(properties: &Value, physical_id: &PhysicalId) -> bool {
 mod tests {
     use super::*;
 
-    fn of(type_name: &str, id: &str, properties: Value) -> BTreeSet<ResourceIdentity> {
+    fn identities_for(type_name: &str, id: &str, properties: Value) -> BTreeSet<ResourceIdentity> {
         let mut state = ResourceState::new(type_name, id);
         state.set_properties(properties);
         identities(&"Any".into(), &state)
@@ -183,10 +191,11 @@ mod tests {
 
     #[test]
     fn p11_an_inline_policy_is_one_thing_whatever_its_type() {
-        let policy =
-            |role: &str| of("AWS::IAM::Policy", "grants", json!({"PolicyName": "grants", "Roles": [role]}));
-        assert_eq!(policy("a"), of("AWS::IAM::RolePolicy", "Grants|a", json!({})));
-        assert!(policy("a").is_subset(&of(
+        let policy = |role: &str| {
+            identities_for("AWS::IAM::Policy", "grants", json!({"PolicyName": "grants", "Roles": [role]}))
+        };
+        assert_eq!(policy("a"), identities_for("AWS::IAM::RolePolicy", "Grants|a", json!({})));
+        assert!(policy("a").is_subset(&identities_for(
             "AWS::IAM::Role",
             "a",
             json!({"Policies": [{"PolicyName": "grants"}]})
@@ -196,7 +205,7 @@ mod tests {
 
     #[test]
     fn p23_schedules_of_one_name_in_two_groups_are_two_things() {
-        let schedule = |properties: Value| of("AWS::Scheduler::Schedule", "daily", properties);
+        let schedule = |properties: Value| identities_for("AWS::Scheduler::Schedule", "daily", properties);
         assert_ne!(schedule(json!({"GroupName": "a"})), schedule(json!({"GroupName": "b"})));
         assert_eq!(schedule(json!({"GroupName": "default"})), schedule(json!({})));
     }

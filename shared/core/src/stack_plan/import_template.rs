@@ -60,7 +60,7 @@ pub(crate) fn before_update(
     check_is_true(state, &found, &properties_with_stand_ins(state, &Value::Null))?;
 
     let is_same = |name: &str, one: &Value| {
-        ValueType::of_schema(schema).member(name).is_same(&one[name], &desired[name])
+        ValueType::from_schema(schema).member(name).is_same(&one[name], &desired[name])
     };
     let unconfirmed = unconfirmed_properties(schema, desired, live);
 

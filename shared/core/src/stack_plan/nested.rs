@@ -156,7 +156,7 @@ pub(super) fn before_delete(
 /// gets another id, and its resources get new names with it.
 pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, seed: &str) -> String {
     let parts = format!("{parent_stack_id}\0{}\0{seed}\0", key.stack.as_str());
-    let digits = Digest::of(parts.as_bytes()).to_string();
+    let digits = Digest::compute(parts.as_bytes()).to_string();
     // This is the form of a UUID of version 8, whose digits can be chosen freely (RFC 9562).
     let group = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
     format!(

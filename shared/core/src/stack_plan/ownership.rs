@@ -39,7 +39,7 @@ pub enum Ownership {
 impl Remnant {
     /// Tells whether a pending delete is a remnant, which is a resource that a failed create may have left in AWS.
     /// Returns `None` for any other pending delete, such as the old resource of a replacement.
-    pub fn of(state: &ResourceState) -> Option<Self> {
+    pub fn from_state(state: &ResourceState) -> Option<Self> {
         let recorded = &state.own().remnant;
         if let Some(remnant) = recorded.get() {
             return Some(*remnant);
@@ -228,7 +228,7 @@ mod tests {
         "physicalId": "orders", "resourceType": "AWS::DynamoDB::Table", "properties": {"TableName": "orders"},
         "provisionedBy": "cc-api", "metadata": {"cdkd": {"generation": 0, "token": "t"}},
     })).unwrap();
-        assert_eq!(Remnant::of(&state), Some(Remnant::Unproven));
+        assert_eq!(Remnant::from_state(&state), Some(Remnant::Unproven));
         let schema = schema::lookup(state.resource_type()).unwrap();
         let owner = |key: &str, value: &str| {
             by_marks(
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!([owner(MARK, "t"), owner("team", "a")], [Some(Ownership::Own), None]);
         assert!(matches!(owner("cdkd:stack", "Other"), Some(Ownership::Foreign(_))));
         state.set_attributes(state.properties().as_object().cloned().unwrap());
-        assert_eq!(Remnant::of(&state), None, "a resource that was replaced");
+        assert_eq!(Remnant::from_state(&state), None, "a resource that was replaced");
     }
 
     #[test]

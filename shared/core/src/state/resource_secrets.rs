@@ -108,7 +108,7 @@ impl ResourceState {
                 old.clone_from(new);
             }
         }
-        let Ok((marked, placeholders)) = SecretPlaceholders::of(&properties) else { return };
+        let Ok((marked, placeholders)) = SecretPlaceholders::substitute(&properties) else { return };
         self.set_marked(&marked, &placeholders);
 
         let all = [self.respelled_by(nonce), pointers.to_vec()].concat();

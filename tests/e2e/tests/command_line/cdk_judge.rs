@@ -63,7 +63,7 @@ impl Tool {
             ("AWS_SHARED_CREDENTIALS_FILE", folder.join("profiles")),
         ];
         let api = world.aws.api();
-        Self { program, folder, home: api.of_account(home), sandbox: api.of_account(sandbox), variables }
+        Self { program, folder, home: api.for_account(home), sandbox: api.for_account(sandbox), variables }
     }
 
     /// Asks Systems Manager for the revision of each stack.

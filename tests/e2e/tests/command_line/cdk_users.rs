@@ -50,7 +50,7 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     fs::write(home.join("cdk.json"), utf16(&settings.to_string())).unwrap();
     install_cdk(&home);
     let run = |line: &str| {
-        Said::of(
+        Said::by_running(
             world
                 .aws
                 .api()
@@ -134,7 +134,7 @@ fn the_settings_of_the_current_folder_count_for_the_assembly_of_another_app() {
 
     let mut command = world.aws.api().cdkdctl().unwrap();
     command.current_dir(&root).args(["deploy", "--app", "infra/cdk.out", "--print"]);
-    let printed = Said::of(&mut command).shows(r#""region":"eu-west-1""#);
+    let printed = Said::by_running(&mut command).shows(r#""region":"eu-west-1""#);
     assert!(printed.contains(r#""appName":"infra""#), "{printed}");
 }
 
@@ -214,8 +214,9 @@ fn a_name_is_that_of_a_stack_in_aws_if_the_app_lacks_it_or_cannot_run() {
     let home = folder(&world, "named/synthesized", &app).parent().unwrap().to_owned();
     fs::write(home.join("cdk.json"), "{}").unwrap();
     install_cdk(&home);
-    let run =
-        |line: &str| Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')));
+    let run = |line: &str| {
+        Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')))
+    };
 
     for line in ["history", "resources", "uses", "unlock", "release --dry-run"] {
         run(&format!("{line} NamedMain")).shows("NamedPreview");
@@ -245,7 +246,11 @@ fn a_name_that_the_app_lacks_loses_data_only_if_that_app_is_deployed() {
     fs::write(home.join("cdk.json"), "{}").unwrap();
     install_cdk(&home);
     let destroy = || {
-        Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(["destroy", "-f", "RenamedMain"]))
+        Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args([
+            "destroy",
+            "-f",
+            "RenamedMain",
+        ]))
     };
 
     destroy().refuses("DataLossRefused");
@@ -264,8 +269,9 @@ fn a_broken_app_destroys_no_stack_whose_name_is_the_path_of_a_preview() {
     let home = world.aws.folder().join("broken");
     install_cdk(&home);
     fs::write(home.join("cdk.json"), "{}").unwrap();
-    let run =
-        |line: &str| Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')));
+    let run = |line: &str| {
+        Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&home).args(line.split(' ')))
+    };
 
     for line in ["destroy -f", "destroy --yes", "rollback --yes"] {
         run(&format!("{line} BrokenMain")).refuses("also the construct path of");

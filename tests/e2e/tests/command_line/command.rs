@@ -20,7 +20,7 @@ pub(crate) struct Said {
 }
 
 impl Said {
-    pub(crate) fn of(command: &mut Command) -> Self {
+    pub(crate) fn by_running(command: &mut Command) -> Self {
         let Output { status, stdout, stderr } = command.output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         Self { succeeded: status.success(), result: text(stdout), progress: text(stderr) }
@@ -42,7 +42,7 @@ impl Said {
 }
 
 pub(crate) fn run(api: &Api, arguments: &[&str]) -> Said {
-    Said::of(api.cdkdctl().unwrap().args(arguments))
+    Said::by_running(api.cdkdctl().unwrap().args(arguments))
 }
 
 /// Returns the arguments of the first command in a text that begins with these words. It ends with its line or its backtick.
@@ -85,7 +85,7 @@ fn the_printed_commands_upload_each_app_in_an_archive_of_its_own() {
         let printed = run(world.aws.api(), &["deploy", text(&app), "--print"]).shows("aws s3 cp");
         let mut shell = Command::new("sh");
         shell.args(["-ec", &format!("{TOOLS}\n{printed}")]).env("TMPDIR", world.aws.folder());
-        Said::of(&mut shell).shows(stack)
+        Said::by_running(&mut shell).shows(stack)
     };
 
     uploaded("PrintedFirst");
@@ -185,7 +185,7 @@ fn a_run_is_started_once_and_followed_although_step_functions_fails() {
     let _outage = world.rule(on("DescribeExecution").times(4).internal_error());
     let mut command = world.aws.api().cdkdctl().unwrap();
     command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
-    Said::of(command.arg("deploy").arg(app)).shows("Followed us-east-1: deployed");
+    Said::by_running(command.arg("deploy").arg(app)).shows("Followed us-east-1: deployed");
     assert_eq!(runs(), before + 1);
 }
 
@@ -215,7 +215,7 @@ fn the_profile_of_the_app_wins_over_the_environment() {
     fs::write(&cdk, "#!/bin/sh\necho \"cdk $*\"\n").unwrap();
     fs::set_permissions(&cdk, fs::Permissions::from_mode(0o755)).unwrap();
     let command = |place: &str, arguments: &[&str]| {
-        let mut command = world.aws.api().of_account(OTHER).cdkdctl().unwrap();
+        let mut command = world.aws.api().for_account(OTHER).cdkdctl().unwrap();
         command.current_dir(home.join(place)).args(arguments).env("HOME", &home).env("AWS_PROFILE", "other");
         command.env("AWS_CONFIG_FILE", "~/config").env("AWS_SHARED_CREDENTIALS_FILE", "~/credentials");
         command
@@ -224,7 +224,7 @@ fn the_profile_of_the_app_wins_over_the_environment() {
             .env_remove("AWS_DEFAULT_REGION");
         command
     };
-    let run = |place: &str, arguments: &[&str]| Said::of(&mut command(place, arguments));
+    let run = |place: &str, arguments: &[&str]| Said::by_running(&mut command(place, arguments));
 
     let said = run("", &["deploy", "app", "--json"]);
     let place = format!("account {account}, region us-east-1, profile sandbox");
@@ -242,7 +242,8 @@ fn the_profile_of_the_app_wins_over_the_environment() {
     run("", &["status"]).refuses(&other);
     let said = run("app", &["plan", "--profile", "other"]).refuses(&other);
     assert!(said.contains("cdk synth --quiet --profile other"), "{said}");
-    let in_london = |arguments: &[&str]| Said::of(command("app", arguments).env("AWS_REGION", "eu-west-2"));
+    let in_london =
+        |arguments: &[&str]| Said::by_running(command("app", arguments).env("AWS_REGION", "eu-west-2"));
     let said = in_london(&["status", "--print"]).progress;
     let origin = "the profile sandbox comes from `profile` in cdk.json";
     assert_eq!(said, format!("{origin}\naccount {account}, region eu-west-2, profile sandbox\n"));
@@ -356,7 +357,7 @@ fn topics_are_told_when_a_run_has_ended() {
 #[test]
 fn completions_and_help_need_no_account() {
     let program = cdkd_test_support::local_program("cdkdctl").unwrap();
-    let said = Said::of(
+    let said = Said::by_running(
         Command::new(program).args(["completions", "bash"]).current_dir(workspace::root()).env_clear(),
     );
     said.shows("_cdkdctl");

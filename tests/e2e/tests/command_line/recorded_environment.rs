@@ -34,7 +34,7 @@ impl<'w> Project<'w> {
     }
 
     fn run(&self, mut command: Command, words: [&str; 2]) -> Said {
-        Said::of(command.args(words).args(&self.arguments).envs(&self.variables))
+        Said::by_running(command.args(words).args(&self.arguments).envs(&self.variables))
     }
 
     /// Returns what a deploy says before its upload, and who has started the app.

@@ -52,7 +52,7 @@ fn a_role_is_assumed_with_the_code_of_an_mfa_device() {
     let with_code = |code: &str| {
         let file = world.aws.folder().join("code");
         fs::write(&file, code).unwrap();
-        Said::of(status(&world, &profiles).stdin(File::open(file).unwrap()))
+        Said::by_running(status(&world, &profiles).stdin(File::open(file).unwrap()))
     };
     let assume = |code: &str| {
         FaultRule::on("sts", "AssumeRole").body(&format!("SerialNumber=device-of-person&TokenCode={code}"))
@@ -70,7 +70,7 @@ fn a_line_of_a_profile_that_cannot_be_read_is_named() {
     let world = world();
     let keys = format!("  aws_access_key_id = {ACCOUNT}\n  aws_secret_access_key = test\n");
     let with = |profiles: &str| {
-        Said::of(
+        Said::by_running(
             status(&world, profiles)
                 .env("AWS_REGION", "")
                 .env("AWS_MAX_ATTEMPTS", "")
@@ -99,7 +99,7 @@ fn a_process_may_take_its_time_for_credentials_and_its_error_is_told() {
     )
     .unwrap();
     let with = |process: &str| {
-        Said::of(&mut status(&world, &format!("[profile person]\ncredential_process = {process}\n")))
+        Said::by_running(&mut status(&world, &format!("[profile person]\ncredential_process = {process}\n")))
     };
     // The SDK would give up after five seconds.
     with(&format!("sleep 6 && cat {}", credentials.display())).shows("");
@@ -111,7 +111,7 @@ fn the_session_of_aws_login_is_used() {
     let world = world();
     let session = format!("arn:aws:iam::{ACCOUNT}:user/person");
     let profiles = format!("[profile person]\nlogin_session = {session}\n");
-    Said::of(&mut status(&world, &profiles)).refuses("aws login");
+    Said::by_running(&mut status(&world, &profiles)).refuses("aws login");
     // The cache also has a key to renew the session, which any key of this kind stands for.
     let server =
         fs::read_to_string(workspace::root().join("tests/e2e/tests/command_line/sign_in/server.pem"))
@@ -123,11 +123,11 @@ fn the_session_of_aws_login_is_used() {
     let cache = world.aws.folder().join(".aws/login/cache");
     fs::create_dir_all(&cache).unwrap();
     fs::write(
-        cache.join(format!("{}.json", cdkd_core::digest::Digest::of(session.as_bytes()))),
+        cache.join(format!("{}.json", cdkd_core::digest::Digest::compute(session.as_bytes()))),
         token.to_string(),
     )
     .unwrap();
-    Said::of(&mut status(&world, &profiles)).shows("");
+    Said::by_running(&mut status(&world, &profiles)).shows("");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn the_authorities_of_a_ca_bundle_are_trusted() {
             .arg("status")
             .env("AWS_ENDPOINT_URL", format!("https://127.0.0.1:{port}"))
             .env("AWS_MAX_ATTEMPTS", "1");
-        Said::of(command.env("AWS_CA_BUNDLE", bundle).current_dir(&folder))
+        Said::by_running(command.env("AWS_CA_BUNDLE", bundle).current_dir(&folder))
     };
     with("authority.pem").refuses("over TLS");
     with("").refuses("AWS_CA_BUNDLE");

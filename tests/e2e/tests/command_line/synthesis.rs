@@ -54,7 +54,7 @@ impl<'w> Project<'w> {
                 ["AWS_EC2_METADATA_DISABLED", "CDK_DISABLE_CLI_TELEMETRY", "CDK_DISABLE_VERSION_CHECK"]
                     .map(|variable| (variable, "true")),
             );
-        let said = Said::of(command.args(line.split(' ')));
+        let said = Said::by_running(command.args(line.split(' ')));
         (said, fs::read_to_string(log).unwrap().split_whitespace().collect::<Vec<_>>().join(" "))
     }
 

@@ -14,7 +14,7 @@ const PRODUCER: &str = "111122223333";
 
 /// Prepares the account of the producers, with its state bucket and two records.
 fn producer(world: &World) -> Api {
-    let api = world.aws.api().of_account(PRODUCER);
+    let api = world.aws.api().for_account(PRODUCER);
     let bucket = format!("cdkd-state-{PRODUCER}");
     if api.bucket_exists(&bucket).unwrap() {
         return api;

@@ -27,7 +27,7 @@ fn install(api: &Api, more: &[&str]) {
         "-p",
         "PermissionDelay=1",
     ]);
-    Said::of(command.args(more)).shows("installed");
+    Said::by_running(command.args(more)).shows("installed");
 }
 
 fn arn(rest: &str) -> Value {
@@ -81,7 +81,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     world.expect_denials(&["s3:ListBucket", "s3:PutObject", "states:ListExecutions"]);
     let api = world.aws.api();
     let home = world.aws.api().account();
-    let [web, jobs] = [WEB, JOBS].map(|account| api.of_account(account));
+    let [web, jobs] = [WEB, JOBS].map(|account| api.for_account(account));
     let net = || producer("Net", &["estate-net"]);
     in_cloudformation(api, "Net", net());
     in_cloudformation(api, "Old", consumer("Old", &["estate-net"]));
@@ -96,7 +96,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
     };
     let both = || [held(&web), held(&jobs)].map(Option::unwrap_or_default);
     // Without any trust, the own account is deployed alone, even if the stacks of others could not be.
-    let broken = Stack::of_text("NetAbroad", "no template").environment(&format!("aws://{WEB}/us-east-1"));
+    let broken = Stack::from_text("NetAbroad", "no template").environment(&format!("aws://{WEB}/us-east-1"));
     let alone = run(api, &["deploy", text(&folder(&world, "alone", &App::from([net(), broken]))), "Net*"]);
     assert!(alone.progress.contains("Stacks of other accounts are left out"), "{}", alone.progress);
     alone.shows("Net us-east-1: unchanged");
@@ -114,7 +114,7 @@ fn g12_three_accounts_beside_cloudformation_and_the_tool() {
         { "Effect": "Allow", "Action": "sts:AssumeRole", "Resource": "arn:aws:iam::*:role/cdkd-planner-*" },
         { "Effect": "Allow", "Action": ["s3:*", "states:*"], "Resource": "*" },
     ] });
-    let planner = api.of_user("planner", &planners).unwrap();
+    let planner = api.for_user("planner", &planners).unwrap();
     let file = world.aws.folder().join("plan.id");
     let plan = command(&planner, "plan", "one", &["--id-file", text(&file), "-p", "AppWeb:Note=web"])
         .shows("3 of 3 stacks change");

@@ -276,7 +276,7 @@ fn a_mapping_file_may_have_construct_paths() {
 
     write_mapping("ByPath/Old/Resource");
     let mut planner = cdkdctl_as(&world, "planner");
-    Said::of(planner.args(["plan", text(&renamed), "--moves", text(&file)])).shows("1 to move");
+    Said::by_running(planner.args(["plan", text(&renamed), "--moves", text(&file)])).shows("1 to move");
 
     deploy("ByPath/Old/Resource").shows("ByPath");
     assert_eq!(world.physical_id("ByPath", "New1A2B"), url);

@@ -67,7 +67,7 @@ fn a_zip_bomb_is_refused_before_it_is_inflated() {
     let mut template = vec![b' '; 11 << 20];
     template.extend_from_slice(json!({ "Resources": parameter() }).to_string().as_bytes());
     let text = String::from_utf8(template).unwrap();
-    deploy(&world, Stack::of_text("Bomb", &text), json!({}), "AssemblyTooLarge", &["Bomb.template.json"]);
+    deploy(&world, Stack::from_text("Bomb", &text), json!({}), "AssemblyTooLarge", &["Bomb.template.json"]);
 }
 
 #[test]

@@ -343,7 +343,7 @@ impl Scene {
     /// stack to stack.
     fn left(&self, stack: &str) -> Value {
         let record = self.world.aws.record(stack).unwrap();
-        let names = Names::of(stack, record.as_ref());
+        let names = Names::from_record(stack, record.as_ref());
         let mut things: BTreeMap<String, Vec<Value>> = BTreeMap::new();
         for (kind, thing) in found(self.api(), stack) {
             things.entry(kind.to_owned()).or_default().push(names.cover(&thing));
@@ -521,7 +521,7 @@ fn assembly(folder: &str, stack: &str) -> Vec<u8> {
 struct Names(Vec<(String, String)>);
 
 impl Names {
-    fn of(stack: &str, record: Option<&Value>) -> Self {
+    fn from_record(stack: &str, record: Option<&Value>) -> Self {
         let mut names = Vec::new();
         for (logical_id, row) in
             record.and_then(|record| record["resources"].as_object()).into_iter().flatten()

@@ -110,7 +110,7 @@ fn every_spelling_of_an_assembly_has_the_settings_of_its_app() {
         for (place, arguments) in spellings {
             let mut command = world.aws.api().cdkdctl().unwrap();
             command.current_dir(place).args(["deploy", "--print"]).args(&arguments);
-            let printed = Said::of(&mut command).shows(r#""appName":"shop""#);
+            let printed = Said::by_running(&mut command).shows(r#""appName":"shop""#);
             assert!(printed.contains(r#""team":"shop""#), "{arguments:?}: {printed}");
         }
     }

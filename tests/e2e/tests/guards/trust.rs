@@ -23,7 +23,7 @@ fn u1_what_someone_plants_among_the_documents_of_runs_destroys_nothing() {
     let everything = json!({ "Version": "2012-10-17", "Statement": [
         { "Effect": "Allow", "Action": "s3:*", "Resource": "*" },
     ] });
-    let someone = api.of_user("someone", &everything).unwrap();
+    let someone = api.for_user("someone", &everything).unwrap();
     someone.put_object(world.aws.uploads_bucket(), "runs/drop-pr-7/run.json", b"{}").unwrap();
     let execution = format!("arn:aws:states:us-east-1:{ACCOUNT}:execution:cdkd-destroy:drop-pr-7");
     let run = json!({ "execution": execution, "name": "drop-pr-7", "operation": "destroy", "dryRun": false });

@@ -133,7 +133,7 @@ fn a_stack_with_a_template_in_yaml_is_taken_over() {
     let world = world();
     let yaml =
         "Resources:\n  Q:\n    Type: AWS::SQS::Queue\nOutputs:\n  Name:\n    Value: !GetAtt Q.QueueName\n";
-    let app = App::from(Stack::of_text("AdoptYaml", yaml));
+    let app = App::from(Stack::from_text("AdoptYaml", yaml));
     deploy_with_cloudformation(world.aws.api(), &app, &[("AdoptYaml", "AdoptYaml.template.json")]);
     assert_eq!(adopt(&world, &["AdoptYaml"]).word(), "deployed");
     assert_eq!((status(world.aws.api(), "AdoptYaml"), world.queues("AdoptYaml")), (None, 1));

@@ -11,7 +11,7 @@ fn u1_a_pipeline_may_upload_to_the_runs_bucket_only_below_uploads() {
     let runs = world.aws.runs_bucket();
     // The emulator applies no bucket policy to the root of the account.
     let policy = json!({ "Statement": [{ "Effect": "Allow", "Action": "s3:PutObject", "Resource": "*" }] });
-    let pipeline = api.of_user("uploader", &policy).unwrap();
+    let pipeline = api.for_user("uploader", &policy).unwrap();
     let zip = App::from(Stack::with("Uploaded", &json!({ "P": setting(&json!("from a pipeline")) }))).zip();
     for key in ["app.zip", "uploads.zip", "runs/uploads/app.zip", "answers/a", "published/a", "builds/a"] {
         assert_eq!(pipeline.put_object(runs, key, &zip).unwrap_err().code(), Some("AccessDenied"), "{key}");

@@ -104,8 +104,9 @@ fn a_rollback_keeps_to_the_app_in_its_folder() {
 
     let shop = folder(&world, "folder-shop", &plain("FolderShop", "two").into());
     std::fs::write(shop.join("cdk.json"), r#"{ "app": "." }"#).unwrap();
-    let in_folder =
-        |arguments: &[&str]| Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&shop).args(arguments));
+    let in_folder = |arguments: &[&str]| {
+        Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&shop).args(arguments))
+    };
     in_folder(&["rollback", "--to", runs[2].name(), "--yes"])
         .refuses("not a deploy of the app in this folder");
     in_folder(&["rollback"]).shows("FolderShop");
@@ -121,7 +122,7 @@ fn a_rollback_in_a_preview_leaves_production_of_the_same_name_alone() {
 
     let preview = folder(&world, "twin-preview", &plain("TwinPreview", "x").into());
     std::fs::write(preview.join("cdk.json"), r#"{ "app": ".", "appName": "twin" }"#).unwrap();
-    Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&preview).arg("rollback"))
+    Said::by_running(world.aws.api().cdkdctl().unwrap().current_dir(&preview).arg("rollback"))
         .refuses("includes no stack of the app in this folder");
     assert_eq!(world.held("TwinMain"), "two");
 }

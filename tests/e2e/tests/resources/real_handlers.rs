@@ -112,7 +112,7 @@ fn check_is_sent_again(world: &World, requests: RuleBuilder, arguments: &[&str])
 
     thread::scope(|scope| {
         let silence = Gate::new(world, requests, When::Before);
-        let running = scope.spawn(|| Said::of(&mut command));
+        let running = scope.spawn(|| Said::by_running(&mut command));
         silence.wait();
         wait_until("the command has ended", || running.is_finished());
         running.join().unwrap().shows("");
@@ -139,7 +139,7 @@ fn a_release_goes_on_if_the_responses_to_its_changes_are_lost() {
 
     let mut command = world.aws.api().cdkdctl().unwrap();
     command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
-    Said::of(command.args(["release", name, "--yes"])).shows(name);
+    Said::by_running(command.args(["release", name, "--yes"])).shows(name);
     assert_eq!(losses.map(|loss| loss.fired()), [1; 3]);
 
     let stack = world.aws.api().query(Query::CloudFormation, "DescribeStacks", &[("StackName", name)]);
@@ -150,7 +150,8 @@ fn a_release_goes_on_if_the_responses_to_its_changes_are_lost() {
 fn endpoints_that_cdkd_does_not_have_are_refused() {
     let world = world();
     for setting in ["AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"] {
-        Said::of(world.aws.api().cdkdctl().unwrap().env(setting, "true").arg("status")).refuses(setting);
+        Said::by_running(world.aws.api().cdkdctl().unwrap().env(setting, "true").arg("status"))
+            .refuses(setting);
     }
 }
 

@@ -43,7 +43,7 @@ fn live(world: &World, function: &str) -> String {
 }
 
 /// Returns a template of SAM with a [`function`] and the alias `live`.
-fn of_sam(name: &str, number: u32, producer: &str) -> Value {
+fn sam_template(name: &str, number: u32, producer: &str) -> Value {
     let (code, environment) = function(number, producer);
     json!({
         "Transform": "AWS::Serverless-2016-10-31",
@@ -57,7 +57,7 @@ fn of_sam(name: &str, number: u32, producer: &str) -> Value {
 #[test]
 fn code_that_has_failed_once_gets_its_retained_version_back() {
     let world = world();
-    let stack = |number| Stack::new("RetriedUser", &of_sam("retried", number, "Retried"));
+    let stack = |number| Stack::new("RetriedUser", &sam_template("retried", number, "Retried"));
     world.deploy(queue("Retried", "retried"));
     world.deploy(stack(1));
 
@@ -78,7 +78,7 @@ fn code_that_has_failed_once_gets_its_retained_version_back() {
 #[test]
 fn p36_the_alias_of_a_sam_function_follows_a_replaced_queue() {
     let world = world();
-    let template = of_sam("of-sam", 1, "Sam");
+    let template = sam_template("of-sam", 1, "Sam");
     world.deploy(queue("Sam", "sam-one"));
     world.deploy(Stack::new("SamUser", &template));
     follow(&world, queue("Sam", "sam-two")).output();

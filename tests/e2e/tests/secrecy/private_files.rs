@@ -55,7 +55,7 @@ fn the_outputs_file_has_the_credentials_that_the_resources_get() {
     let deploy = || {
         let mut command = world.aws.api().cdkdctl().unwrap();
         command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
-        let said = Said::of(command.args(["deploy", text(&app), "--outputs-file", text(&file)]));
+        let said = Said::by_running(command.args(["deploy", text(&app), "--outputs-file", text(&file)]));
         let printed = said.progress.clone() + &said.shows(name);
         (printed, fs::read_to_string(&file).unwrap().parse::<Value>().unwrap()[name].take())
     };

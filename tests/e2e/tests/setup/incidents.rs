@@ -33,7 +33,7 @@ fn on_call(api: &Api) -> Api {
     let policies = ["The role `pipeline`", "The role `on-call`"].map(policy_after);
     let statements: Vec<&Value> =
         policies.iter().flat_map(|policy| policy["Statement"].as_array().unwrap()).collect();
-    let user = api.of_user("on-call", &json!({ "Version": "2012-10-17", "Statement": statements })).unwrap();
+    let user = api.for_user("on-call", &json!({ "Version": "2012-10-17", "Statement": statements })).unwrap();
     // The emulator knows new permissions only after a while, as IAM does.
     std::thread::sleep(std::time::Duration::from_secs(1));
     user

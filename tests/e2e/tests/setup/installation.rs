@@ -27,7 +27,7 @@ fn an_interrupted_installation_under_guardrails_is_finished() {
     let install = |more: &[&str]| {
         let mut command = api.cdkdctl().unwrap();
         command.env("AWS_ENDPOINT_URL", world.aws.fault_proxy().url());
-        Said::of(command.arg("install").arg(&package).arg("--yes").args(more))
+        Said::by_running(command.arg("install").arg(&package).arg("--yes").args(more))
     };
 
     install(&["--parameter", "PermissionBoundary=x"]).refuses("did you mean `PermissionsBoundary`?");
@@ -67,5 +67,5 @@ fn an_interrupted_installation_under_guardrails_is_finished() {
     }
     let resources = json!({ "P": setting(&json!("v")), "Q": { "Type": "AWS::SQS::Queue" } });
     let app = folder(&world, "app", &App::from(Stack::with("Guarded", &resources)));
-    Said::of(api.cdkdctl().unwrap().arg("deploy").arg(app)).shows("deployed");
+    Said::by_running(api.cdkdctl().unwrap().arg("deploy").arg(app)).shows("deployed");
 }

@@ -228,7 +228,7 @@ impl<'w> Runner<'w> {
                 ("AWS_SESSION_TOKEN", "SessionToken"),
             ];
             let files = ["GITHUB_OUTPUT", "GITHUB_STEP_SUMMARY", "AWS_WEB_IDENTITY_TOKEN_FILE"];
-            Said::of(
+            Said::by_running(
                 Command::new("bash")
                     .args(["-eo", "pipefail", "-c", script])
                     .current_dir(&self.folder)

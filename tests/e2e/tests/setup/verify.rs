@@ -30,7 +30,7 @@ fn the_sample_apps_live_and_leave_nothing() {
     aws.api().invoke("cdkd-bootstrap", &json!({})).unwrap();
     // The emulator has no base images.
     let slow = aws.folder().join("samples/slow");
-    for (name, content) in Archive::of_folder(&slow).unwrap().files() {
+    for (name, content) in Archive::from_folder(&slow).unwrap().files() {
         if name.ends_with("Dockerfile") {
             let recipe = String::from_utf8_lossy(content);
             std::fs::write(slow.join(name), format!("FROM scratch\n{}", recipe.split_once('\n').unwrap().1))

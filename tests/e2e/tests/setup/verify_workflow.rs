@@ -41,7 +41,7 @@ fn script(world: &World, arguments: &[&str]) -> Command {
 }
 
 fn run(world: &World, arguments: &[&str]) -> Said {
-    Said::of(&mut script(world, arguments))
+    Said::by_running(&mut script(world, arguments))
 }
 
 /// Runs the script until a request of it is held, and then signals it and its children. Returns its messages.
@@ -225,7 +225,8 @@ fn an_installation_of_somebody_else_stays() {
     api.query(Query::Iam, "DeleteRole", &[("RoleName", "cdkd-verify-lock")]).unwrap();
     let before = resources(&world);
     for region in [REGION, "eu-west-1"] {
-        let said = Said::of(script(&world, &["run"]).env("AWS_REGION", region)).refuses("has cdkd already");
+        let said =
+            Said::by_running(script(&world, &["run"]).env("AWS_REGION", region)).refuses("has cdkd already");
         assert!(said.contains(&format!("the bucket cdkd-runs-{ACCOUNT}-{REGION}")), "{said}");
     }
     assert_eq!(resources(&world), before);
@@ -246,7 +247,7 @@ fn earlier_storage_and_a_check_that_fails_are_refused() {
     let _fault = world.rule(denied(FaultRule::on("s3", "ListBuckets")));
     run(&world, &["run"]).refuses("The account could not be checked");
 
-    Said::of(script(&world, &["run"]).env("AWS_REGION", "$(id)")).refuses("Set AWS_REGION");
+    Said::by_running(script(&world, &["run"]).env("AWS_REGION", "$(id)")).refuses("Set AWS_REGION");
     run(&world, &["uninstall", ".*"]).refuses("letters and digits");
     assert_eq!(resources(&world), before);
 }

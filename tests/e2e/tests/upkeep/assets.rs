@@ -343,12 +343,12 @@ fn a14_a_bucket_that_a_stranger_owns_is_refused_at_every_call() {
     let own = own_bucket("eu-north-1");
     region.api.delete_object(&own, &format!("{HASH}.json")).unwrap();
     region.api.delete_bucket(&own).unwrap();
-    region.api.of_account("999999999999").create_bucket(&own).unwrap();
+    region.api.for_account("999999999999").create_bucket(&own).unwrap();
     let cause = world.try_deploy(app("Squatted", &region)).refused("BucketUnavailable");
     assert!(cause["message"].as_str().unwrap().contains(&own), "{cause}");
     let refused = world.aws.api().invoke("cdkd-bootstrap", &json!({"region": "eu-north-1"})).unwrap_err();
     assert!(refused.to_string().contains("belongs to another account"), "{refused}");
-    let theirs = region.api.of_account("999999999999").list_objects(&own, "").unwrap();
+    let theirs = region.api.for_account("999999999999").list_objects(&own, "").unwrap();
     assert_eq!(theirs, [""; 0]);
 }
 

@@ -169,7 +169,7 @@ fn a14_a_name_that_another_account_owns_is_never_adopted() {
     let world = world();
     world.expect_denials(&["s3:ListBucket"]);
     let (bucket, _) = names("ap-east-1");
-    world.aws.api().in_region("ap-east-1").of_account("999999999999").create_bucket(&bucket).unwrap();
+    world.aws.api().in_region("ap-east-1").for_account("999999999999").create_bucket(&bucket).unwrap();
     let cause = refused(&world, &json!({"region": "ap-east-1"}), "BucketUnavailable");
     assert!(cause["message"].as_str().unwrap().contains(&bucket), "{cause}");
     assert_eq!(marker(&world, "ap-east-1"), None);

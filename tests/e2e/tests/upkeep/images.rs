@@ -92,7 +92,7 @@ fn images_are_built_uploaded_and_copied() {
 fn a_build_has_the_links_of_its_context_and_a_base_image_of_another_account() {
     const OTHER: &str = "444455556666";
     let world = world();
-    let other = world.aws.api().of_account(OTHER);
+    let other = world.aws.api().for_account(OTHER);
     let ecr = |operation: &str, mut input: Value| {
         input["repositoryName"] = json!("base");
         other.json(Json::Ecr, operation, &input).unwrap()
@@ -102,7 +102,7 @@ fn a_build_has_the_links_of_its_context_and_a_base_image_of_another_account() {
         json!({ "Statement": [{ "Effect": "Allow", "Principal": { "AWS": ACCOUNT }, "Action": "ecr:*" }] });
     ecr("SetRepositoryPolicy", json!({ "policyText": pulls.to_string() }));
     let blob = |kind: &str, content: &[u8]| {
-        let digest = format!("sha256:{}", cdkd_core::digest::Digest::of(content));
+        let digest = format!("sha256:{}", cdkd_core::digest::Digest::compute(content));
         let upload = ecr("InitiateLayerUpload", json!({}))["uploadId"].clone();
         let part = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, content);
         ecr(
@@ -141,6 +141,6 @@ fn a_build_has_the_links_of_its_context_and_a_base_image_of_another_account() {
     for (target, link) in [("../Dockerfile", "bin/tool"), ("../../nowhere", "outside"), (".", "circle")] {
         symlink(target, app.join("asset.linked").join(link)).unwrap();
     }
-    Said::of(world.aws.api().cdkdctl().unwrap().arg("deploy").arg(app)).shows("deployed");
+    Said::by_running(world.aws.api().cdkdctl().unwrap().arg("deploy").arg(app)).shows("deployed");
     assert_eq!(tags(&world, repository), 1);
 }

@@ -668,7 +668,7 @@ fn what_the_assembly_lacks_is_named_all_at_once() {
 fn a31_a_bucket_of_another_account_is_not_written_to() {
     let world = world();
     world.expect_denials(&["s3:GetBucketLocation", "s3:PutObject"]);
-    let stranger = world.aws.api().of_account(STRANGER);
+    let stranger = world.aws.api().for_account(STRANGER);
     let theirs = format!("cdk-hnb659fds-assets-{STRANGER}-{REGION}");
     for bucket in [theirs.as_str(), "somebody-elses"] {
         stranger.create_bucket(bucket).unwrap();

@@ -29,7 +29,7 @@ fn run(world: &World, command: &str, app: &App) -> (Said, u64, bool) {
         // A plan has the properties of new resources only with this flag.
         cdkdctl.arg("--verbose");
     }
-    let said = Said::of(&mut cdkdctl);
+    let said = Said::by_running(&mut cdkdctl);
     let uploads: Vec<_> = world
         .since(mark)
         .into_iter()
@@ -175,9 +175,9 @@ fn odd_file_trees_are_published_as_cdk_publishes_them() {
             .unwrap()
             .success()
     );
-    let said = Said::of(api.cdkdctl().unwrap().args(["plan", text(&assembly)]));
+    let said = Said::by_running(api.cdkdctl().unwrap().args(["plan", text(&assembly)]));
     assert!(!said.shows("OddTrees").contains("lacks"));
-    Said::of(api.cdkdctl().unwrap().args(["deploy", text(&assembly)])).shows("deployed");
+    Said::by_running(api.cdkdctl().unwrap().args(["deploy", text(&assembly)])).shows("deployed");
 
     let storages = [bucket, "cdkd-assets-123456789012-us-east-1"];
     let [links, names, circle, empty] = [0, 1, 2, 3].map(|number| {

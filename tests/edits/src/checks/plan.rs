@@ -19,7 +19,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn of(stacks: &[Value]) -> Self {
+    pub fn from_stacks(stacks: &[Value]) -> Self {
         let rows = stacks.iter().flat_map(|stack| {
             let address = |row: &Value| format!("{}.{}", text(&stack["stack"]), text(&row["id"]));
             items(&stack["resources"]).iter().map(move |row| {

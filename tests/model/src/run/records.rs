@@ -248,7 +248,8 @@ impl Run {
         for at in 0..self.parts.len() {
             self.now.0 = at;
             let difference = self.changes(world, Imported::default()).difference();
-            let records = world.records.iter().map(|(key, record)| (key, RecordReferences::of(record)));
+            let records =
+                world.records.iter().map(|(key, record)| (key, RecordReferences::from_record(record)));
             let records: Vec<_> = records.collect();
             let records = records.iter().map(|(key, record)| (*key, Ok(record)));
             let found = scan::consumers(self.key(), None, records).unwrap_or_default();
@@ -298,7 +299,7 @@ impl Run {
             return RetiredExports::new();
         }
         let records: Vec<_> =
-            world.records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+            world.records.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
         let found = scan::consumers(self.key(), None, records.iter().map(|(key, record)| (*key, Ok(record))));
         let consumers = found.unwrap_or_default().consumers.into_iter();
         consumers.map(|consumer| (consumer.export, [template.queue_id()].into())).collect()
@@ -319,7 +320,7 @@ impl Run {
         retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::from_records(records.own().map(|(_, record)| record)).mark(&mut deletes);
-        let doomed = RemovedResources::of(&deletes, &records.record);
+        let doomed = RemovedResources::from_deletes(&deletes, &records.record);
         let mut listing = OutputEntries::default();
         if let Some(name) = template.export {
             let there = if replaced.is_none() { state } else { None };
@@ -335,7 +336,7 @@ impl Run {
             exports: imported.exports.keys().map(|name| (name.clone(), vec![user.clone()])).collect(),
             ..Reads::default()
         };
-        let reads = imported.of(&reads, "123456789012");
+        let reads = imported.reads_to_record(&reads, "123456789012");
         let mut paths: BTreeSet<&StackPath> = records.own().map(|(path, _)| path).collect();
         let own_path = template.path();
         paths.insert(&own_path);

@@ -99,8 +99,11 @@ impl Run {
                 if off(Safeguard::OwnersLooked) {
                     return Some(Reply::Done);
                 }
-                let extracts: Vec<_> =
-                    world.records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+                let extracts: Vec<_> = world
+                    .records
+                    .iter()
+                    .map(|(key, record)| (key, RecordReferences::from_record(record)))
+                    .collect();
                 let records = extracts.iter().map(|(key, extract)| (*key, extract));
                 conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
@@ -167,7 +170,7 @@ impl Run {
             return None;
         };
         if let Some(key) = listed.pop() {
-            read.extend(world.records.get(&key).map(|record| (key, RecordReferences::of(record))));
+            read.extend(world.records.get(&key).map(|record| (key, RecordReferences::from_record(record))));
             return None;
         }
         let records: Vec<_> = if off { Vec::new() } else { std::mem::take(read) };

@@ -92,7 +92,7 @@ fn create(cloud: &mut Cloud, actor: &Actor, input: &Value) -> Result<Value, Refu
 /// Returns the text of the only file in an archive, which is how a later update through Cloud Control sends it.
 fn inline_code(archive: &str) -> Option<String> {
     let zip = base64::engine::general_purpose::STANDARD.decode(archive).ok()?;
-    let archive = Archive::of_zip(&zip).ok()?;
+    let archive = Archive::from_zip(&zip).ok()?;
     let (_, code) = archive.files().next()?;
     String::from_utf8(code.to_vec()).ok()
 }

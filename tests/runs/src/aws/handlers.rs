@@ -100,7 +100,7 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
             Ok(id) => {
                 // Each create gives another receipt, and an update keeps it.
                 let serial = cloud.resources.get(&id).map_or(0, |resource| resource.serial);
-                let receipt = format!("{REGION}/{}", Digest::of(&serial.to_be_bytes()));
+                let receipt = format!("{REGION}/{}", Digest::compute(&serial.to_be_bytes()));
                 json!({ "Status": "SUCCESS", "PhysicalResourceId": id, "Data": { "Receipt": receipt } })
             }
             Err(why) => json!({ "Status": "FAILED", "PhysicalResourceId": id, "Reason": format!("{why:?}") }),

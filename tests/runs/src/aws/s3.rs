@@ -80,7 +80,7 @@ impl Buckets {
 
     /// Writes an object, and returns its `ETag`. As in S3, the same content has the same one.
     pub fn write(&mut self, bucket: &str, key: &str, body: Vec<u8>, nonce: Option<&str>) -> String {
-        let etag = format!("\"{}\"", &Digest::of(&body).to_string()[..32]);
+        let etag = format!("\"{}\"", &Digest::compute(&body).to_string()[..32]);
         let object = Object {
             etag: etag.clone(),
             last_modified: Timestamp::from_millis(runtime::now() / 1000 * 1000),

@@ -282,7 +282,7 @@ impl Checker {
     }
 
     pub fn note_earlier_version(&mut self, account: &Account) {
-        self.view = View::of(account);
+        self.view = View::from_account(account);
         self.has_earlier_records = true;
         self.past.lose_revisions();
         for known in self.known.values_mut() {
@@ -346,7 +346,7 @@ impl Checker {
 
     /// Checks the runs of a step. Returns the reason for which the first has failed, if nothing has disturbed it.
     pub fn check(&mut self, account: &Account, runs: &[Run]) -> Result<Option<Reason>, Violation> {
-        let after = View::of(account);
+        let after = View::from_account(account);
         let changes = std::mem::take(&mut account.cloud.borrow_mut().changes);
         let faults = account.faults.borrow().happened.clone();
         self.note_forgotten(runs);
@@ -406,7 +406,7 @@ impl Checker {
             s3.delete(STATE_BUCKET, &(key, None));
         }
         drop(s3);
-        self.view = View::of(account);
+        self.view = View::from_account(account);
     }
 
     /// Removes the stacks that CloudFormation manages, whoever imports from them.
@@ -441,7 +441,7 @@ impl Checker {
         drop(stacks);
 
         account.cloud.borrow_mut().changes = unchecked;
-        self.view = View::of(account);
+        self.view = View::from_account(account);
     }
 
     pub fn check_nothing_is_left(&self, account: &Account) -> Checked {

@@ -138,12 +138,12 @@ pub struct View {
 /// The view of an account without stacks.
 impl Default for View {
     fn default() -> Self {
-        Self::of(&Account::default())
+        Self::from_account(&Account::default())
     }
 }
 
 impl View {
-    pub fn of(account: &Account) -> Self {
+    pub fn from_account(account: &Account) -> Self {
         let stacks = STACKS.map(|name| (name, see(account, &name.to_string()))).into();
         let cloud = account.cloud.borrow();
         let mut resources = cloud.resources.clone();

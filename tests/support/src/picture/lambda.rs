@@ -67,7 +67,7 @@ fn add_function(survey: &mut Survey<'_>, function: &Value) -> Result<()> {
 /// Returns the code of a function that has only one file. CloudFormation and cdkd make different archives of the same inline code.
 fn inline_code(survey: &Survey<'_>, location: &str) -> Result<Option<String>> {
     let Some(path) = location.splitn(4, '/').nth(3) else { return Ok(None) };
-    let archive = Archive::of_zip(&survey.api.plain(Method::GET, &format!("/{path}"), &[])?.body)?;
+    let archive = Archive::from_zip(&survey.api.plain(Method::GET, &format!("/{path}"), &[])?.body)?;
     let own: Vec<_> =
         archive.files().filter(|(name, _)| !name.replace('-', "").contains("cfnresponse")).collect();
     let [(name, code)] = own[..] else { return Ok(None) };

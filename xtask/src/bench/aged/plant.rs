@@ -128,7 +128,7 @@ impl<'a> PlantedApp<'a> {
             }
 
             if !has_failed {
-                before = Before::Revision(Digest::of(&revision));
+                before = Before::Revision(Digest::compute(&revision));
             }
         }
         put(self.aws, &history::trimmed_marker(&self.busy, PREFIX), b"{}")
@@ -170,7 +170,7 @@ impl<'a> PlantedApp<'a> {
     }
 
     fn plant_history(&self, key: &EntryKey, revision: &[u8], has_failed: bool) -> Result<()> {
-        let digest = Digest::of(revision);
+        let digest = Digest::compute(revision);
         if !has_failed && revision != self.revision {
             put(self.aws, &self.busy.revision(PREFIX, &digest), revision)?;
         }

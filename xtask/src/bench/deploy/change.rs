@@ -38,7 +38,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
     };
     time(cdk_command(&aws)?.args(["bootstrap", &format!("aws://{}/{}", aws.account(), aws.region())]))?;
     let mut rows = Vec::new();
-    let update = Durations::of(&aws)?.code_update();
+    let update = Durations::from_emulator(&aws)?.code_update();
     for (stacks, around) in [1, 10].into_iter().zip(AROUND) {
         // The first deploys create the stacks and start the functions.
         for (name, deploy) in [

@@ -75,7 +75,7 @@ impl Output {
 }
 
 impl Durations {
-    pub(crate) fn of(aws: &LocalAws) -> Result<Self, String> {
+    pub(crate) fn from_emulator(aws: &LocalAws) -> Result<Self, String> {
         let response = aws.api().plain(http::Method::GET, "/_local/durations", &[])?;
         serde_json::from_slice(&response.body).map(Self).map_err(|error| format!("the durations: {error}"))
     }
@@ -95,7 +95,7 @@ impl Durations {
     }
 
     /// Returns the seconds of an operation through Cloud Control, with the responses to its first request and to its last.
-    pub(super) fn of_handler(&self, type_name: &str, operation: &str) -> f64 {
+    pub(super) fn handler_seconds(&self, type_name: &str, operation: &str) -> f64 {
         let seconds = self.0["types"][type_name][operation].as_f64();
         seconds.unwrap_or(self.number("usualOperation")) + 2.0 * self.response("cloudcontrol")
     }
@@ -123,7 +123,7 @@ impl Durations {
             let imports = texts_at(template, "Fn::ImportValue");
             let before = imports.iter().filter_map(|name| by_export.get(name).copied());
             let before = before.fold(CriticalPath::default(), longer);
-            let (own, _) = self.of_stack(&template["Resources"], operation, &Earliest::default());
+            let (own, _) = self.stack_ends(&template["Resources"], operation, &Earliest::default());
             let seconds = before.seconds + own;
             let path = CriticalPath { seconds, stacks: before.stacks + 1 };
             by_export.extend(texts_at(&template["Outputs"], "Name").into_iter().map(|name| (name, path)));
@@ -150,7 +150,7 @@ impl Durations {
                     earliest.early.insert(id, latest(resource, |output| output.exists));
                 }
             }
-            let (end, ends) = self.of_stack(&template["Resources"], Operation::Create, &earliest);
+            let (end, ends) = self.stack_ends(&template["Resources"], Operation::Create, &earliest);
             let end_of_stack = end.max(earliest.turn);
             for (name, output) in template["Outputs"].as_object().into_iter().flatten() {
                 let named = [texts_at(output, "Ref"), texts_at(output, "Fn::GetAtt")].concat();
@@ -171,7 +171,7 @@ impl Durations {
 
     /// Returns the end of a stack, and those of its resources. Deletes run in the opposite order, but a path is as long in both
     /// directions.
-    fn of_stack(
+    fn stack_ends(
         &self,
         resources: &Value,
         operation: Operation,
@@ -223,24 +223,25 @@ impl Durations {
             });
         }
         let start = start.max(if is_early { earliest.early[id] } else { earliest.turn });
-        let own = self.of_resource(type_name, properties, operation);
+        let own = self.resource_ends(type_name, properties, operation);
         let ends = Ends { usable: start + own.usable, done: start + own.done, is_early };
         known.insert(id.to_owned(), ends);
         ends
     }
 
     /// Returns the seconds of a phase of a direct create: `response` or `pending`. Most types have neither.
-    pub(super) fn of_direct_create(&self, type_name: &str, phase: &str) -> f64 {
+    pub(super) fn direct_create_seconds(&self, type_name: &str, phase: &str) -> f64 {
         self.0["types"][type_name][phase].as_f64().unwrap_or(0.0)
     }
 
     /// A direct call needs one response of its service, and its resource may be pending afterwards.
-    fn of_resource(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
+    fn resource_ends(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
         // cdkd writes an inline policy with one direct call for each role, under another type.
         if services::creates(type_name, properties) || type_name == "AWS::IAM::Policy" {
-            let usable = self.response(&service_of(type_name)) + self.of_direct_create(type_name, "response");
+            let usable =
+                self.response(&service_of(type_name)) + self.direct_create_seconds(type_name, "response");
             let pending = if operation == Operation::Create {
-                self.of_direct_create(type_name, "pending")
+                self.direct_create_seconds(type_name, "pending")
             } else {
                 0.0
             };
@@ -254,8 +255,8 @@ impl Durations {
             Operation::Delete => ("delete", "delete"),
         };
         Ends {
-            usable: self.of_handler(type_name, usable),
-            done: self.of_handler(type_name, done),
+            usable: self.handler_seconds(type_name, usable),
+            done: self.handler_seconds(type_name, done),
             ..Ends::default()
         }
     }
@@ -336,7 +337,7 @@ mod tests {
         all.0["guessed"] = json!({ "AWS::SSM::Parameter": ["delete"] });
         let seconds = |durations: &Durations| {
             ["create", "update", "delete"]
-                .map(|operation| durations.of_handler("AWS::SSM::Parameter", operation))
+                .map(|operation| durations.handler_seconds("AWS::SSM::Parameter", operation))
                 .to_vec()
         };
         assert_eq!([seconds(&all), seconds(&all.without_guesses())], [[2.0, 4.0, 3.0], [1.0, 0.0, 0.0]]);

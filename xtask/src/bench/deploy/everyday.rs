@@ -70,7 +70,7 @@ impl Kind {
 pub fn measure() -> Result<Vec<Row>, String> {
     install_cdk()?;
     let aws = local_aws(&Options::default())?;
-    let durations = Durations::of(&aws)?;
+    let durations = Durations::from_emulator(&aws)?;
     let folder = aws.folder().join("everyday");
     synthesize(&folder)?;
     prepare_account(&aws)?;
@@ -141,7 +141,7 @@ fn prepare_account(aws: &LocalAws) -> Result<(), String> {
     ecr("CreateRepository", json!({}))?;
     for tag in 0..DEPLOYS {
         let config = json!({ "os": "linux", "architecture": "amd64", "comment": tag }).to_string();
-        let digest = format!("sha256:{}", Digest::of(config.as_bytes()));
+        let digest = format!("sha256:{}", Digest::compute(config.as_bytes()));
         let upload = ecr("InitiateLayerUpload", json!({}))?["uploadId"].take();
         let blob = base64::engine::general_purpose::STANDARD.encode(&config);
         let part = json!({ "uploadId": upload, "partFirstByte": 0, "partLastByte": config.len() - 1, "layerPartBlob": blob });

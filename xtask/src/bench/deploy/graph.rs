@@ -31,7 +31,7 @@ pub fn branching() -> Result<Vec<Row>, String> {
     deploy_seconds(&aws, &graph("Warm", false).write(&aws, "warm")?)?;
     model_durations(&aws, true)?;
     let mut rows = Vec::new();
-    let durations = Durations::of(&aws)?;
+    let durations = Durations::from_emulator(&aws)?;
     for (prefix, has_tables) in [("Tables", true), ("Parameters", false)] {
         let deployed = deploy_seconds(&aws, &graph(prefix, has_tables).write(&aws, prefix)?)?;
         let names = GRAPH.map(|(name, ..)| format!("{prefix}{name}"));

@@ -24,7 +24,7 @@ const LONG: f64 = 120.0;
 
 pub fn measure() -> Result<Vec<Row>, String> {
     let aws = local_aws(&Options::default().parameter("PermissionDelay", &IAM_DELAY.to_string()))?;
-    let durations = Durations::of(&aws)?;
+    let durations = Durations::from_emulator(&aws)?;
     let folder = aws.folder().join("layered");
     synthesize(&folder)?;
     aws.api().invoke("cdkd-bootstrap", &json!({}))?;
@@ -69,7 +69,7 @@ fn synthesize(folder: &Path) -> Result<(), String> {
 }
 
 fn upload(aws: &LocalAws, assembly: &Path) -> Result<String, String> {
-    let archive = Archive::of_folder(assembly).map_err(|error| error.to_string())?;
+    let archive = Archive::from_folder(assembly).map_err(|error| error.to_string())?;
     Ok(aws.upload_zip(&archive.zip(6)?)?)
 }
 

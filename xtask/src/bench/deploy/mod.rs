@@ -197,7 +197,7 @@ fn around_the_work(rows: &mut Vec<Row>) -> Result<(), String> {
     let assembly = app("Small", 0)?;
     let created = stacks::deploy(&aws, &assembly)?.seconds;
     let unchanged = stacks::deploy(&aws, &assembly)?.seconds;
-    let work = seconds_to_create(&Durations::of(&aws)?, &parameters(1));
+    let work = seconds_to_create(&Durations::from_emulator(&aws)?, &parameters(1));
     rows.push(Row::new("a new stack, beside the work of AWS", created - work, "s").below(AROUND_NEW));
     rows.push(Row::new("a stack that has not changed", unchanged, "s").below(UNCHANGED));
     Ok(())
@@ -228,7 +228,7 @@ pub(super) fn warm_up(aws: &LocalAws) -> Result<(), String> {
 fn at_the_limit(rows: &mut Vec<Row>) -> Result<(), String> {
     let aws = local_aws(&Options::default())?;
     aws.change_settings(&json!({ "time_factor": TIME_FACTOR, "s3_settling": 0 }))?;
-    let durations = Durations::of(&aws)?;
+    let durations = Durations::from_emulator(&aws)?;
     let bound = durations.until_accepted(MANY) + seconds_to_create(&durations, &parameters(1));
     for count in [1, 10] {
         let mut app = App::default();
@@ -246,7 +246,7 @@ fn at_the_limit(rows: &mut Vec<Row>) -> Result<(), String> {
 fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
     // With the short delay of the tests, instances would start without their roles.
     let aws = local_aws(&Options::default().parameter("PermissionDelay", &IAM_DELAY.to_string()))?;
-    let durations = Durations::of(&aws)?;
+    let durations = Durations::from_emulator(&aws)?;
     let mut applications = [
         ("Wide", wide()),
         ("Website", website()),

@@ -108,8 +108,8 @@ impl Edit {
                 Work::Calls(service, count) => durations.response(service) * f64::from(*count),
                 Work::Propagation => IAM_DELAY,
                 Work::Create(type_name) => {
-                    durations.of_direct_create(type_name, "response")
-                        + durations.of_direct_create(type_name, "pending")
+                    durations.direct_create_seconds(type_name, "response")
+                        + durations.direct_create_seconds(type_name, "pending")
                 }
             };
         }
@@ -119,7 +119,7 @@ impl Edit {
 
 pub fn measure() -> Result<Vec<Row>, String> {
     let aws = local_aws(&Options::default())?;
-    let durations = Durations::of(&aws)?;
+    let durations = Durations::from_emulator(&aws)?;
     let folder = aws.folder().join("week");
     synthesize("week", &folder, &STACKS)?;
     aws.api().invoke("cdkd-bootstrap", &json!({}))?;

@@ -156,8 +156,8 @@ impl CloudFormation {
                 let names: Vec<String> = match imports.try_collect().await {
                     Ok(names) => names,
                     // CloudFormation answers so if nobody imports it.
-                    Err(error) if Failure::of(&error).message.contains("not imported") => Vec::new(),
-                    Err(error) => return Err(of_sdk(&error, &format!("list the imports of `{export}`"))),
+                    Err(error) if Failure::from_sdk(&error).message.contains("not imported") => Vec::new(),
+                    Err(error) => return Err(sdk_error(&error, &format!("list the imports of `{export}`"))),
                 };
                 let importer = |name: &String| {
                     Ok(Consumer {
@@ -195,9 +195,9 @@ impl CloudFormation {
                 };
                 Ok(resources.find(is_it).and_then(|resource| resource.stack_name))
             }
-            Err(error) if is_missing(&Failure::of(&error)) => Ok(None),
+            Err(error) if is_missing(&Failure::from_sdk(&error)) => Ok(None),
             Err(error) => {
-                Err(of_sdk(&error, &format!("ask CloudFormation which stack owns `{physical_id}`")))
+                Err(sdk_error(&error, &format!("ask CloudFormation which stack owns `{physical_id}`")))
             }
         }
     }
@@ -285,7 +285,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
         let template = template(&client, &stack_id).await?;
         let listed = resources(&client, &stack_id, &template).await?;
-        let policy = stack_policy::of_owner(&policy(&client, &stack_id).await?, &template);
+        let policy = stack_policy::set_by_owner(&policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
         let fetched = fetched(&stack, &template);
@@ -356,7 +356,8 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
 /// Returns the policy that a stack has, or the empty text.
 async fn policy(client: &Client, stack_id: &str) -> Result<String> {
     let found = client.get_stack_policy().stack_name(stack_id).send().await;
-    let found = found.map_err(|error| of_sdk(&error, &format!("read the stack policy of `{stack_id}`")))?;
+    let found =
+        found.map_err(|error| sdk_error(&error, &format!("read the stack policy of `{stack_id}`")))?;
     Ok(found.stack_policy_body.unwrap_or_default())
 }
 
@@ -382,7 +383,7 @@ async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<
     let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
     let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;
     let mut listed =
-        listed.map_err(|error| of_sdk(&error, &format!("list the resources of `{stack_id}`")))?;
+        listed.map_err(|error| sdk_error(&error, &format!("list the resources of `{stack_id}`")))?;
     let declared = |summary: &StackResourceSummary| {
         &template["Resources"][summary.logical_resource_id().unwrap_or_default()]["Type"]
     };
@@ -409,14 +410,14 @@ fn nested(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &st
 async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
     match client.describe_stacks().stack_name(name).send().await {
         Ok(response) => Ok(existing(response.stacks.unwrap_or_default())),
-        Err(error) if is_missing(&Failure::of(&error)) => Ok(None),
-        Err(error) => Err(of_sdk(&error, &format!("ask CloudFormation for the stack `{name}`"))),
+        Err(error) if is_missing(&Failure::from_sdk(&error)) => Ok(None),
+        Err(error) => Err(sdk_error(&error, &format!("ask CloudFormation for the stack `{name}`"))),
     }
 }
 
 async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) -> Result<String> {
     let found = client.get_template().stack_name(stack_id).template_stage(stage).send().await;
-    let found = found.map_err(|error| of_sdk(&error, &format!("read the template of `{stack_id}`")))?;
+    let found = found.map_err(|error| sdk_error(&error, &format!("read the template of `{stack_id}`")))?;
     Ok(found.template_body.unwrap_or_default())
 }
 
@@ -443,8 +444,8 @@ pub(super) fn parsed(text: String) -> Result<Value, String> {
     serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
 }
 
-fn of_sdk<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>, doing: &str) -> Error {
-    Failure::of(error).into_error(doing)
+fn sdk_error<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>, doing: &str) -> Error {
+    Failure::from_sdk(error).into_error(doing)
 }
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ impl<'r> Retention<'r> {
         }
         of_root.map_or(Ok(()), |tree| check_unchanged(stack, tree))?;
         let protection = StackProtection {
-            policy: stack_policy::of_owner(&policy(update.client, stack_id).await?, template),
+            policy: stack_policy::set_by_owner(&policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
         };
         let mut next = retained(&literal);

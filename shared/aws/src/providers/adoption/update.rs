@@ -20,7 +20,7 @@ use cdkd_http::stacks::{
 use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
 
-use super::{IN_FLIGHT, describe, fetched, nested, of_sdk, policy, resources, template};
+use super::{IN_FLIGHT, describe, fetched, nested, policy, resources, sdk_error, template};
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::CloudFormation;
 use crate::settings;
@@ -258,7 +258,7 @@ impl Update<'_> {
     /// Gives a nested stack the policy of its owner, before it loses the metadata that has this policy.
     async fn restore_policy(&self, stack_id: &str, template: &Value) -> Result<()> {
         let present = policy(self.client, stack_id).await?;
-        let of_owner = stack_policy::of_owner(&present, template);
+        let of_owner = stack_policy::set_by_owner(&present, template);
         if of_owner == present {
             return Ok(());
         }
@@ -276,7 +276,7 @@ async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Ve
         let page = client.describe_change_set().stack_name(stack_id).change_set_name(change_set);
         let page = page.set_next_token(next.clone()).send().await;
         let page =
-            page.map_err(|error| of_sdk(&error, &format!("read what an update of `{stack_id}` changes")))?;
+            page.map_err(|error| sdk_error(&error, &format!("read what an update of `{stack_id}` changes")))?;
         changes
             .extend(page.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change));
         next = page.next_token;

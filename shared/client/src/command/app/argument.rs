@@ -107,7 +107,7 @@ fn refuse_template(path: &Path) -> Result<()> {
     });
     let manifest = json!({ "version": "36.0.0", "artifacts": { "MyStack": stack } });
     let message = format!("`{}` is a template, and not an app or a cloud assembly", path.display());
-    Err(Error::of(Code::AppNotFound, message).hint(format!(
+    Err(Error::with_code(Code::AppNotFound, message).hint(format!(
         "to deploy a plain template, put it into a folder with the following `manifest.json`, replace `MyStack` with the name \
          of the stack, and pass that folder: {manifest}"
     )))

@@ -30,7 +30,7 @@ impl AssemblyLock {
             Some(writer) => {
                 let message =
                     format!("another command (process {writer}) is synthesizing into `{}`", folder.display());
-                Err(Error::of(Code::FileUnusable, message).hint(
+                Err(Error::with_code(Code::FileUnusable, message).hint(
                     "try again when that command has finished, or synthesize into another folder with `--output`",
                 ))
             }

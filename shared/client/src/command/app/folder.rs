@@ -17,7 +17,7 @@ pub fn is_app(folder: &Path) -> bool {
 }
 
 /// Returns the folder of the app that has an assembly in it, or whose `cdk.json` names the assembly.
-pub fn of_assembly(assembly: &Path) -> Option<PathBuf> {
+pub fn for_assembly(assembly: &Path) -> Option<PathBuf> {
     let real = canonicalize(assembly).ok()?;
     let parent = real.parent()?;
     if is_app(parent) {
@@ -42,7 +42,7 @@ pub fn of_assembly(assembly: &Path) -> Option<PathBuf> {
 
 /// Returns the places that the settings of an app give for its assembly. An app whose settings cannot be read has none.
 fn outputs_of(app: &Path) -> Vec<PathBuf> {
-    let Ok(settings) = Settings::of(app) else { return Vec::new() };
+    let Ok(settings) = Settings::read_folder(app) else { return Vec::new() };
     let output = settings.text("output").ok().flatten().unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
     let mut outputs = vec![app.join(output)];
     // The setting `app` is a command, unless the app is synthesized already.
@@ -90,7 +90,7 @@ mod tests {
             ("plain/downloads/other", None),
         ];
         for (assembly, app) in table {
-            assert_eq!(of_assembly(&root.join(assembly)), app.map(|app| root.join(app)), "{assembly}");
+            assert_eq!(for_assembly(&root.join(assembly)), app.map(|app| root.join(app)), "{assembly}");
         }
     }
 }

@@ -92,10 +92,10 @@ impl App {
             None if !is_app(&path) && is_assembly(&path) => path,
             None if !is_app(&path) => {
                 let message = "the current folder has neither a `cdk.json` nor a cloud assembly";
-                return Err(Error::of(Code::AppNotFound, message)
+                return Err(Error::with_code(Code::AppNotFound, message)
                     .hint("change to the folder of the app, or name that folder as the first argument"));
             }
-            _ => return Self::of_source(path, stacks, options),
+            _ => return Self::from_source(path, stacks, options),
         };
 
         let stage = Stage::at(&assembly);
@@ -104,8 +104,8 @@ impl App {
             Some(stage) => (stage.assembly.clone(), stage.select(&stacks)?),
             None => (assembly, stacks),
         };
-        let folder = folder::of_assembly(&assembly);
-        let settings = Settings::of(folder.as_deref().unwrap_or(Path::new(".")))?;
+        let folder = folder::for_assembly(&assembly);
+        let settings = Settings::read_folder(folder.as_deref().unwrap_or(Path::new(".")))?;
         let has_own_settings = folder.is_some();
         Ok(Self {
             assembly,
@@ -135,8 +135,8 @@ impl App {
         git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
     }
 
-    fn of_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
-        let settings = Settings::of(&source)?;
+    fn from_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
+        let settings = Settings::read_folder(&source)?;
         // The tool synthesizes nothing if the setting names an assembly.
         let synthesized =
             if options.app.is_none() { settings.app()?.map(|app| source.join(app)) } else { None };
@@ -301,7 +301,7 @@ pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result
     while let Some(folder) = folders.pop() {
         let path = resolve(&folder, "manifest.json")?;
         let bytes = document(&path)?.ok_or_else(|| {
-            Error::of(Code::InvalidAssembly, format!("the cloud assembly has no `{path}`"))
+            Error::with_code(Code::InvalidAssembly, format!("the cloud assembly has no `{path}`"))
                 .hint("synthesize the app again, and pass the whole `cdk.out` folder")
         })?;
         let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
@@ -335,7 +335,7 @@ fn conflict(argument: &str, assembly: &Path) -> Error {
         "{argument} cannot be used with `{}`, which is an already synthesized cloud assembly",
         assembly.display()
     );
-    Error::of(Code::InvalidInput, message)
+    Error::with_code(Code::InvalidInput, message)
         .hint("pass the folder with the app's `cdk.json` instead of the assembly")
 }
 

@@ -105,7 +105,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
         // An exclusion that is misunderstood would select what it was to protect.
         let word = &exclusion[1..];
         if glob(word).is_none() && find(assembly, word, wildcards).is_empty() {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 format!("`{exclusion}` is not a valid pattern for excluding stacks"),
             )

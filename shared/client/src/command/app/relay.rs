@@ -34,7 +34,7 @@ pub fn run(command: Command, relayed: Relayed) -> Result<()> {
     let program = command.get_program().display().to_string();
     let ended = wait_for(command, relayed);
     let (status, errors) =
-        ended.map_err(|error| Error::of(Code::SynthesisFailed, format!("{program}: {error}")))?;
+        ended.map_err(|error| Error::with_code(Code::SynthesisFailed, format!("{program}: {error}")))?;
 
     check(status).map_err(|error| {
         let variables =
@@ -59,7 +59,7 @@ pub fn check(status: ExitStatus) -> Result<()> {
     if status.success() {
         return Ok(());
     }
-    Err(Error::of(Code::SynthesisFailed, "`cdk synth` failed").hint(SEE_ABOVE))
+    Err(Error::with_code(Code::SynthesisFailed, "`cdk synth` failed").hint(SEE_ABOVE))
 }
 
 /// Describes an error for a reader who does not have the output of the command above it.

@@ -20,7 +20,7 @@ pub struct Settings {
 
 impl Settings {
     /// A file that cannot be read is an error, because it may name another account than the environment does.
-    pub fn of(folder: &Path) -> Result<Self> {
+    pub fn read_folder(folder: &Path) -> Result<Self> {
         let of_user = std::env::home_dir().map(|home| home.join(".cdk.json"));
         // In containers, the home is often no folder, or that of another user.
         let files =
@@ -119,7 +119,7 @@ pub fn write(file: &Path, content: &str) -> Result<()> {
 }
 
 pub fn unusable(file: &Path, why: &(impl std::fmt::Display + ?Sized)) -> Error {
-    Error::of(Code::FileUnusable, format!("{}: {why}", file.display()))
+    Error::with_code(Code::FileUnusable, format!("{}: {why}", file.display()))
 }
 
 #[cfg(test)]

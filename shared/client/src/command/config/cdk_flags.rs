@@ -171,7 +171,7 @@ pub fn use_of(flag: &str, command: &str) -> Option<Use> {
 /// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.
 pub fn check_connection(settings: &Settings) -> Result<()> {
     let refused = |setting: &str, instead: &str| {
-        Error::of(Code::InvalidInput, format!("cdkdctl does not use {setting}"))
+        Error::with_code(Code::InvalidInput, format!("cdkdctl does not use {setting}"))
             .hint(format!("set `{instead}` too"))
     };
 

@@ -84,15 +84,15 @@ pub fn has_command(command: &str) -> bool {
 }
 
 /// Returns the options of a command, and then the global ones.
-pub fn of_command(command: &str) -> impl Iterator<Item = CdkOption> + use<> {
+pub fn for_command(command: &str) -> impl Iterator<Item = CdkOption> + use<> {
     let own = OF_COMMANDS.iter().find(|(name, _)| *name == command).map_or("", |(_, options)| *options);
     own.split_whitespace().chain(GLOBAL.split_whitespace()).map(CdkOption)
 }
 
 /// Finds an option of a command, or else of any other command.
 pub fn find(flag: &str, command: &str) -> Option<CdkOption> {
-    let of_others = OF_COMMANDS.iter().flat_map(|(name, _)| of_command(name));
-    of_command(command).chain(of_others).find(|option| option.is_spelled(flag))
+    let of_others = OF_COMMANDS.iter().flat_map(|(name, _)| for_command(name));
+    for_command(command).chain(of_others).find(|option| option.is_spelled(flag))
 }
 
 #[cfg(test)]
@@ -131,14 +131,14 @@ mod tests {
             };
 
             let name = command.get_name();
-            let known: Vec<&str> = of_command(name).map(|option| option.0).collect();
+            let known: Vec<&str> = for_command(name).map(|option| option.0).collect();
             assert_eq!(
                 known,
                 [listed(&of_cdk["options"]), listed(&registry["globalOptions"])].concat(),
                 "{name}"
             );
 
-            for flag in of_command(name).map(CdkOption::name) {
+            for flag in for_command(name).map(CdkOption::name) {
                 let spellings = [flag.to_owned(), flag.replace("--", "--no-")];
                 let is_own =
                     spellings.iter().any(|own| command_line::own_flag([command, &root], own).is_some());

@@ -232,7 +232,7 @@ impl<'c> CommandLine<'c> {
             return Ok(false);
         };
         let is_of_other_command =
-            cdk_options::has_command(command) && !cdk_options::of_command(command).any(|own| own == option);
+            cdk_options::has_command(command) && !cdk_options::for_command(command).any(|own| own == option);
         let mut usage = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
         if is_of_other_command && has(READING_COMMANDS, command) {
             usage.take_if(|usage| matches!(usage, Use::Refused { .. }));

@@ -166,14 +166,14 @@ pub fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Ar
 /// Parses a command line together with the variables and the settings that count for it.
 pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let root = definition();
-    let mut line =
-        CommandLine::translate(&root, line).map_err(|refusal| Error::of(Code::InvalidInput, refusal))?;
+    let mut line = CommandLine::translate(&root, line)
+        .map_err(|refusal| Error::with_code(Code::InvalidInput, refusal))?;
     let command = line.command();
     if has("explain completions", command) {
         return read_with_settings(&line);
     }
 
-    let mut added = origin::of_variables(&line, &variables::all());
+    let mut added = origin::from_variables(&line, &variables::all());
     add_all(&mut line, &added)?;
 
     // The arguments say to which app the command belongs, and so which `cdk.json` counts.
@@ -183,16 +183,16 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let app = so_far.config.app().ok();
     let settings = match &app {
         Some(app) => app.settings.clone(),
-        None => Settings::of(argument.path.as_deref().unwrap_or(Path::new(".")))?,
+        None => Settings::read_folder(argument.path.as_deref().unwrap_or(Path::new(".")))?,
     };
 
     // CDK reads the `cdk.json` of the current folder, also if `--app` names the assembly of another app.
     let here = Path::new(".");
     if argument.path.is_none() && so_far.config.app_options.app.is_some() && is_app(here) {
-        added.extend(origin::of_keys(command, &Settings::of(here)?)?);
+        added.extend(origin::from_keys(command, &Settings::read_folder(here)?)?);
     }
-    added.extend(origin::of_keys(command, &settings)?);
-    added.extend(origin::of_amazon_variables(variable));
+    added.extend(origin::from_keys(command, &settings)?);
+    added.extend(origin::from_amazon_variables(variable));
     add_all(&mut line, &added)?;
     if !has("list synth local", command) {
         cdk_flags::check_connection(&settings)?;
@@ -226,7 +226,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
 fn add_all(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
     for setting in settings {
         if setting.applies_to(line) {
-            line.add(setting.clone()).map_err(|refusal| Error::of(Code::InvalidInput, refusal))?;
+            line.add(setting.clone()).map_err(|refusal| Error::with_code(Code::InvalidInput, refusal))?;
         }
     }
     Ok(())
@@ -242,7 +242,7 @@ fn read_with_settings(line: &CommandLine<'_>) -> Result<Arguments> {
         for (name, origin) in line.origins.iter().filter(|(_, origin)| **origin != Origin::Flag) {
             origins.push(format!("`--{name}` comes from {origin}"));
         }
-        Error::of(Code::InvalidInput, problem).hint(origins.join(", and "))
+        Error::with_code(Code::InvalidInput, problem).hint(origins.join(", and "))
     })
 }
 

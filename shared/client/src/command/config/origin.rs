@@ -61,13 +61,13 @@ impl Setting {
 }
 
 /// Returns the flags for which there is a variable, such as `CDK_REQUIRE_APPROVAL`.
-pub fn of_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec<Setting> {
+pub fn from_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec<Setting> {
     let command = line.command();
-    let mut options: Vec<CdkOption> = cdk_options::of_command(command).collect();
+    let mut options: Vec<CdkOption> = cdk_options::for_command(command).collect();
     options.retain(|option| cdk_options::has_command(command) || has(OF_ALL_COMMANDS, option.name()));
     // A plan has to show what the deploy in the same environment does.
     if has("plan watch", command) {
-        options.extend(cdk_options::of_command("deploy").filter(|option| line.is_own(option.name())));
+        options.extend(cdk_options::for_command("deploy").filter(|option| line.is_own(option.name())));
     }
 
     let mut settings = Vec::new();
@@ -90,7 +90,7 @@ pub fn of_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec<S
 }
 
 /// Returns the flags for which `cdk.json` or `~/.cdk.json` has a key. [`crate::app::App`] reads the keys about the app itself.
-pub fn of_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
+pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
     let mut found = Vec::new();
     let mut add = |flag: &'static str, name: &'static str, values: Vec<String>| {
         if let Some(file) = settings.file_with(name)
@@ -124,7 +124,7 @@ pub fn of_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
 }
 
 /// Returns the region in a variable that CDK reads, and the SDK does not.
-pub fn of_amazon_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
+pub fn from_amazon_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
     let names = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
     let (name, region) = names.into_iter().find_map(|name| Some((name, variable(name)?)))?;
 
@@ -142,7 +142,7 @@ mod tests {
         let mut line = CommandLine::translate(&root, words).unwrap();
         let (name, value) = assignment.split_once('=').unwrap();
 
-        let settings = of_variables(&line, FlagVariable::parse(name, value).as_slice());
+        let settings = from_variables(&line, FlagVariable::parse(name, value).as_slice());
         match crate::config::add_all(&mut line, &settings) {
             Ok(()) => line.own[1..].join(" ".as_ref()).into_string().unwrap(),
             Err(error) => error.message.split(':').next().unwrap().to_owned(),

@@ -62,7 +62,7 @@ impl Installations {
                 closed.join(" and "),
                 home.region
             );
-            Error::of(Code::WrongAccount, message).hint(format!(
+            Error::with_code(Code::WrongAccount, message).hint(format!(
                 "run {} in that account, and allow `sts:AssumeRole` for its roles in this account; or name only stacks of \
                  this account, with `--exclusively`",
                 NextCommand::install_with_trust(&home.account)
@@ -77,7 +77,7 @@ impl Installations {
 
     pub fn client(&self, account: &Account) -> Result<&Client> {
         let unknown = || {
-            Error::of(
+            Error::with_code(
                 Code::InternalError,
                 format!("cdkdctl did not sign in to account {account}, which the plan needs"),
             )
@@ -99,7 +99,7 @@ impl Installations {
                 input.start.pending_outputs.add(account.as_str(), planned.shown());
             }
             let account = run.account.clone();
-            let terminal = terminal.of_account(run.account.as_str());
+            let terminal = terminal.for_account(run.account.as_str());
             async move {
                 let client = self.client(&account)?;
                 input.start.assembly =
@@ -140,7 +140,7 @@ impl Installations {
         let start = |run: &AccountRun, _: &Results| {
             let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
             let account = run.account.clone();
-            let terminal = terminal.of_account(account.as_str());
+            let terminal = terminal.for_account(account.as_str());
             async move {
                 let client = self.client(&account)?;
                 input.start.assembly = Some(upload.send(client, false, &terminal).await?);
@@ -165,7 +165,7 @@ impl Installations {
             input.start.plan_id = Some(plan.id.clone());
             let input = json!(input);
             let account = plan.account.clone();
-            let terminal = terminal.of_account(plan.account.as_str());
+            let terminal = terminal.for_account(plan.account.as_str());
             async move {
                 let client = self.client(&account)?;
                 follow(client, &client.start(Machine::Deploy, &input).await?, &terminal).await
@@ -219,7 +219,7 @@ fn has_stack(run: &AccountRun, name: &str) -> bool {
 /// Refuses what cannot be assigned to an account.
 pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     if !input.recreate.is_empty() {
-        return Err(Error::of(
+        return Err(Error::with_code(
             Code::InvalidInput,
             "`--recreate` works in one account at a time, and this deploy includes several accounts",
         )
@@ -230,9 +230,8 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         let message = format!(
             "`--allow-data-loss {id}` is ambiguous, because several accounts may have a resource with this logical id"
         );
-        return Err(
-            Error::of(Code::InvalidInput, message).hint(format!("write `STACK.{id}`, or its construct path"))
-        );
+        return Err(Error::with_code(Code::InvalidInput, message)
+            .hint(format!("write `STACK.{id}`, or its construct path")));
     }
     let adopted = match &input.adopt {
         Some(Adoption::Resources(resources)) => resources.keys().collect(),
@@ -243,7 +242,7 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         let message = format!(
             "parameters or resources to adopt are given for stack `{name}`, which is not part of this deploy"
         );
-        Err(Error::of(Code::UnknownParameter, message)
+        Err(Error::with_code(Code::UnknownParameter, message)
             .hint("correct the stack name in `--parameter` or `--adopt`, or add that stack to the deploy"))
     })
 }

@@ -138,7 +138,7 @@ impl Approver {
             let message = format!("the deploy needs an approval, because {reason}");
             let deploy = NextCommand::deploy().with_plan(planned.plan_id().unwrap_or("ID"));
             let hint = format!("there is no terminal to prompt on: run {deploy}, or add `--yes`");
-            return Err(Error::of(Code::ApprovalRequired, message).hint(hint));
+            return Err(Error::with_code(Code::ApprovalRequired, message).hint(hint));
         }
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(rule);
@@ -172,7 +172,7 @@ impl Approver {
         if terminal.confirm("Deploy it?")? {
             Ok(Consent::Confirmed)
         } else {
-            Err(Error::of(Code::NotConfirmed, "the deploy was not approved"))
+            Err(Error::with_code(Code::NotConfirmed, "the deploy was not approved"))
         }
     }
 
@@ -187,7 +187,7 @@ impl Approver {
         let planned = request.plan(planning).await?.succeeded()?;
         if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
             let message = "the installed version of cdkd is too old to move or recreate resources, or to refuse data loss";
-            return Err(Error::of(Code::InvalidInput, message)
+            return Err(Error::with_code(Code::InvalidInput, message)
                 .hint(format!("upgrade the installation with {}", NextCommand::upgrade())));
         }
 
@@ -338,8 +338,8 @@ async fn plan_and_deploy(
 }
 
 pub async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
-    let of_plan = of_plan(&request.input, id);
-    let input = std::mem::replace(&mut request.input, of_plan);
+    let input_for_plan = input_for_plan(&request.input, id);
+    let input = std::mem::replace(&mut request.input, input_for_plan);
     let ended = request.deploy(terminal).await;
     request.input = input;
     ended
@@ -401,7 +401,7 @@ fn leave_out_repeats(ended: &mut Ended, planned: &Ended) {
 }
 
 /// Returns the input that deploys a plan, and carries it out as `input` says.
-fn of_plan(input: &StartDeploy, id: &str) -> StartDeploy {
+fn input_for_plan(input: &StartDeploy, id: &str) -> StartDeploy {
     StartDeploy {
         plan_id: Some(id.to_owned()),
         options: input.options.split().execution,

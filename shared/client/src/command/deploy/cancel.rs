@@ -189,12 +189,12 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
         );
         let commands: Vec<String> =
             runs.iter().map(|run| NextCommand::cancel(Some(run.name())).to_string()).collect();
-        return Err(Error::of(Code::InvalidInput, message)
+        return Err(Error::with_code(Code::InvalidInput, message)
             .hint(format!("name one of them: {}", commands.join(" or "))));
     }
     runs.pop().ok_or_else(|| {
         let of_target = target.map(|target| format!(" of `{target}`")).unwrap_or_default();
-        Error::of(Code::InvalidInput, format!("no deploy or destroy{of_target} is in progress")).hint(
+        Error::with_code(Code::InvalidInput, format!("no deploy or destroy{of_target} is in progress")).hint(
             format!(
                 "{} lists the newest runs, and {} undoes the last deploy",
                 NextCommand::runs(),

@@ -116,7 +116,7 @@ impl Destroy {
             && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
         {
             let message = "`--plan`, `--retain` and `--allow-data-loss` work in one region at a time, and these stacks are in several regions";
-            return Err(Error::of(Code::AmbiguousStack, message)
+            return Err(Error::with_code(Code::AmbiguousStack, message)
                 .hint("add `--region`, and run the command once for each region"));
         }
         let mut runs = Vec::new();
@@ -145,7 +145,7 @@ impl Destroy {
         if self.yes {
             Box::pin(warn_of_readers(&client, &all, terminal)).await;
         } else if !Box::pin(confirm(&client, &all, terminal)).await? {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::NotConfirmed,
                 "the destroy was not approved, and nothing was changed",
             ));
@@ -223,7 +223,7 @@ impl Destroy {
     async fn print(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.dry_run && client.plans_destroys().await == Ok(false) {
             let message = "the installed version of cdkd has no dry run for a destroy, so the printed command would really destroy the stacks";
-            return Err(Error::of(Code::InvalidInput, message)
+            return Err(Error::with_code(Code::InvalidInput, message)
                 .hint(format!("upgrade it with {}, or leave out `--print`", NextCommand::upgrade())));
         }
         print::start(config, terminal, client, Machine::Destroy, &json!(self.input(client)));
@@ -278,7 +278,7 @@ impl Destroy {
         let planned = self.plan_for_question(client, terminal).await?;
         let Some(notice) = saved_plans::reason(&planned) else { return Ok(None) };
         let reason = notice.split(": add `--plan").next().unwrap_or_default();
-        self.confirm_plan(&planned, Error::of(Code::RefusedByRule, reason), terminal).map(Some)
+        self.confirm_plan(&planned, Error::with_code(Code::RefusedByRule, reason), terminal).map(Some)
     }
 
     /// Prints the plan of a destroy that was refused without one. Returns its id if a person confirms it.
@@ -310,7 +310,7 @@ impl Destroy {
         if terminal.confirm(&format!("Destroy {}?", self.names(false)))? {
             Ok(id.to_owned())
         } else {
-            Err(Error::of(Code::NotConfirmed, "the plan of the destroy was not approved"))
+            Err(Error::with_code(Code::NotConfirmed, "the plan of the destroy was not approved"))
         }
     }
 
@@ -340,7 +340,7 @@ impl Destroy {
             let root = stack.parse::<StackName>()?.root();
             if root.as_str() != stack {
                 let message = format!("`{stack}` is a nested stack of `{root}`");
-                return Err(Error::of(Code::InvalidInput, message)
+                return Err(Error::with_code(Code::InvalidInput, message)
                     .hint(format!("destroy `{root}`; its nested stacks are destroyed with it")));
             }
             let found = match client.find_stack(stack, self.region.as_deref()).await {
@@ -394,7 +394,7 @@ impl Destroy {
                 )
             }
         };
-        Error::of(Code::StackHasActiveImportsError, message).hint(hint)
+        Error::with_code(Code::StackHasActiveImportsError, message).hint(hint)
     }
 
     /// The hint of a run names only those that import from its stacks. Replaces it if others import from these in turn.
@@ -521,7 +521,7 @@ async fn confirm_absence(client: &Client, missing: &[RecordKey], terminal: &Term
         match client.in_cloudformation(key).await {
             Ok(InCloudFormation::Nothing) => terminal.note(&format!("{key} is not deployed")),
             Ok(_) => {
-                return Err(Error::of(
+                return Err(Error::with_code(
                     Code::StackNotFound,
                     format!("{key} is managed by CloudFormation, not by cdkd"),
                 )
@@ -640,7 +640,7 @@ async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
 /// Returns a sentence for each stack that reads from a destroyed one and stays. `all` are the stacks that go together.
 fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) -> Vec<String> {
     let mut outputs: BTreeMap<RecordKey, usize> = BTreeMap::new();
-    for (reader, _) in reads.of_producer(key) {
+    for (reader, _) in reads.for_producer(key) {
         *outputs.entry(lock_of(reader)).or_default() += 1;
     }
     outputs.retain(|reader, _| !all.contains(reader));

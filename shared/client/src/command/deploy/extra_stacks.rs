@@ -22,7 +22,7 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
 
     let inspect = |assembly: &Assembly, documents: Documents<'_>| {
         let taken = chosen(assembly, &selected, documents);
-        let extra = &taken - &of_cdk(assembly, &app.stacks, arguments);
+        let extra = &taken - &selected_by_cdk(assembly, &app.stacks, arguments);
         if !extra.is_empty() {
             terminal.warn(&format!(
                 "this also deploys {}, which `cdk deploy` would not deploy; to deploy only certain stacks, name \
@@ -50,7 +50,7 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
 }
 
 /// Returns the stacks that CDK deploys, and those that are named by their names in AWS.
-fn of_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelection) -> Indices {
+fn selected_by_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelection) -> Indices {
     let named = if words.is_empty() {
         let top_level = patterns::top_level(assembly);
         if arguments.all || top_level.len() == 1 { top_level } else { Indices::new() }

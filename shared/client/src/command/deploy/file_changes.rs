@@ -51,7 +51,7 @@ impl FileChanges {
             self.snapshots.recv_many(&mut received, usize::MAX).await;
             let mut passing: Vec<Snapshot> = received.into_iter().collect::<Result<_>>()?;
             let latest = passing.pop().ok_or_else(|| {
-                Error::of(Code::InternalError, "`watch` has stopped receiving file changes")
+                Error::with_code(Code::InternalError, "`watch` has stopped receiving file changes")
             })?;
 
             // The synthesis may have read an edit that has been taken back since. If that repeats, it makes the edit itself.
@@ -154,7 +154,7 @@ mod tests {
         save("cdk.json", "{}");
         save("generated.ts", "same");
         let mut changes =
-            FileChanges::watch(WatchedFiles::new(&Settings::of(app.path()).unwrap(), &[]).unwrap());
+            FileChanges::watch(WatchedFiles::new(&Settings::read_folder(app.path()).unwrap(), &[]).unwrap());
         let patience = Duration::from_mins(1);
 
         save("generated.ts", "same");

@@ -96,7 +96,7 @@ pub fn top_level(
         return Ok(app.stacks.clone());
     }
     if !app.stacks.is_empty() {
-        return Err(Error::of(Code::InvalidInput, "`--all` cannot be used with names of stacks")
+        return Err(Error::with_code(Code::InvalidInput, "`--all` cannot be used with names of stacks")
             .hint("leave out either `--all` or the names"));
     }
 
@@ -114,7 +114,7 @@ pub fn top_level(
     }
     if paths.is_empty() {
         let message = format!("the app has no stack for account {} outside of stages", client.account);
-        return Err(Error::of(Code::StackNotFound, message)
+        return Err(Error::with_code(Code::StackNotFound, message)
             .hint("name a stage, such as `'Dev/*'`, or all of them with `'**'`"));
     }
     Ok(paths)

@@ -114,7 +114,7 @@ impl GivenParameters<'_> {
             "parameter `{name}` of `{stack}` is `NoEcho`, but its value is given in plain text, which would be stored in the \
              execution history; nothing was sent"
         );
-        Error::of(Code::PlaintextSecretError, message).hint(format!(
+        Error::with_code(Code::PlaintextSecretError, message).hint(format!(
             "store it in the stack's region with `aws secretsmanager create-secret --name {} --secret-string VALUE`, and run `{}`",
             quoted(&secret),
             command.join(" ")

@@ -58,7 +58,7 @@ impl Plan {
 
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.markdown && config.json {
-            return Err(Error::of(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
+            return Err(Error::with_code(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
                 .hint("leave out either `--markdown` or `--json`"));
         }
         // With `--ci`, the progress would end up in the comment.
@@ -101,7 +101,7 @@ impl Plan {
             && !shown.is_empty()
         {
             let has_none = || {
-                Error::of(Code::InvalidInput, "the installed version of cdkd cannot save plans")
+                Error::with_code(Code::InvalidInput, "the installed version of cdkd cannot save plans")
                     .hint(format!("upgrade the installation with {}", NextCommand::upgrade()))
             };
             write(&file, &format!("{}\n", ended.plan_id().ok_or_else(has_none)?))?;
@@ -112,7 +112,7 @@ impl Plan {
             return Err(refusal.into());
         }
         reason.map_or(Ok(()), |reason| {
-            Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}"))
+            Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason}"))
                 .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
         })
     }

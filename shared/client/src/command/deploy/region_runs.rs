@@ -18,7 +18,7 @@ pub struct NamedStacks {
 }
 
 impl NamedStacks {
-    pub fn of<'k>(keys: impl IntoIterator<Item = &'k RecordKey>) -> Self {
+    pub fn from_keys<'k>(keys: impl IntoIterator<Item = &'k RecordKey>) -> Self {
         let keys = Vec::from_iter(keys);
         let common = keys.first().filter(|first| keys.iter().all(|key| key.region == first.region));
         Self {
@@ -47,7 +47,7 @@ pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
             run = whole_region;
         }
         remaining.retain(|key, _| !run.contains(key));
-        runs.push(NamedStacks::of(&run));
+        runs.push(NamedStacks::from_keys(&run));
     }
     runs
 }

@@ -80,7 +80,7 @@ pub struct PlanArguments {
     #[arg(long, value_name = "ARN")]
     notification_arns: Vec<String>,
     /// Imports an existing resource instead of creating it. The id is what `Ref` returns
-    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
+    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = parse_stack_value)]
     existing: Vec<(String, String)>,
     /// Imports an existing resource instead of creating it, if the app gives it a fixed name and a `Retain` policy
     #[arg(long)]
@@ -157,7 +157,7 @@ pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
     Ok((if name.contains(':') { name } else { format!("{ALL_STACKS}:{name}") }, value))
 }
 
-pub fn of_stack(text: &str) -> std::result::Result<(String, String), String> {
+pub fn parse_stack_value(text: &str) -> std::result::Result<(String, String), String> {
     let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
     read.ok_or_else(|| {
         "write the stack, the logical id and the physical id, such as `WebApp:Files=my-bucket`".to_owned()
@@ -308,9 +308,11 @@ fn refuse_warnings(
     documents: Documents<'_>,
 ) -> Result<()> {
     let stacks: Vec<_> = patterns::at(assembly, &chosen(assembly, request, documents)).collect();
-    let Some(warning) = Findings::of(&stacks, documents).warnings.into_iter().next() else { return Ok(()) };
+    let Some(warning) = Findings::from_stacks(&stacks, documents).warnings.into_iter().next() else {
+        return Ok(());
+    };
 
-    Err(Error::of(
+    Err(Error::with_code(
         Code::SynthesisFailed,
         format!("the app has warnings, which `--strict` refuses: {warning}"),
     )
@@ -428,7 +430,7 @@ impl PlanArguments {
             ["app", "context", "output", "region"].iter().any(|flag| config.is_on_command_line(flag));
         if *self != allowed || names_app {
             let message = "a saved plan already defines its app, stacks and parameters, so you cannot specify them with `--plan`";
-            return Err(Error::of(Code::InvalidInput, message).hint(format!(
+            return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
                 "pass these arguments to {}, and deploy the id that it prints",
                 NextCommand::plan()
             )));
@@ -570,7 +572,7 @@ impl Request {
         if let Some(installations) = &self.installations {
             let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {
                 let message = "none of the selected stacks has resources to deploy, in any account";
-                return Err(Error::of(Code::StackNotFound, message)
+                return Err(Error::with_code(Code::StackNotFound, message)
                     .hint(format!("select other stacks; {} shows those of the app", NextCommand::list())));
             };
             return Box::pin(installations.deploy(&plans, &self.whole_input(), terminal)).await;

@@ -20,7 +20,7 @@ use crate::app::settings::Settings;
 use crate::config::Config;
 use crate::deploy::approve::{Approver, deploy, level};
 use crate::deploy::no_echo::GivenParameters;
-use crate::deploy::request::{Request, by_name, of_stack, parameter};
+use crate::deploy::request::{Request, by_name, parameter, parse_stack_value};
 use crate::deploy::{moves, region_runs};
 use crate::deployed::Deployed;
 use crate::screen::show;
@@ -44,7 +44,7 @@ pub struct Rollback {
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
     /// Imports a resource that was removed from its stack but retained in AWS. The id is what `Ref` returns
-    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = of_stack)]
+    #[arg(long = "adopt", value_name = "STACK:LOGICAL_ID=ID", value_parser = parse_stack_value)]
     existing: Vec<(String, String)>,
     /// Moves further resources instead of replacing them, besides reversing earlier moves: `auto` for all identical resources, or
     /// a mapping file
@@ -94,12 +94,12 @@ impl Rollback {
             require_approval: Some(Approval::Destructive),
             ..Self::default()
         };
-        let input = rollback.input(region_runs::NamedStacks::of(stacks))?;
+        let input = rollback.input(region_runs::NamedStacks::from_keys(stacks))?;
         Box::pin(rollback.go_back(Request::new(client.clone(), input), config, terminal)).await
     }
 
     fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
-        let of_settings = || Settings::of(Path::new("."))?.app_name();
+        let of_settings = || Settings::read_folder(Path::new("."))?.app_name();
         let mut input = StartDeploy {
             rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
             app_name: self.app_name.clone().map_or_else(of_settings, |name| Ok(Some(name)))?,
@@ -140,10 +140,13 @@ impl Rollback {
 
         let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
         if keys.is_empty() {
-            return Err(Error::of(Code::StackNotFound, "the app has no stacks in this account and region")
-                .hint("use the credentials and the region with which the app was deployed"));
+            return Err(Error::with_code(
+                Code::StackNotFound,
+                "the app has no stacks in this account and region",
+            )
+            .hint("use the credentials and the region with which the app was deployed"));
         }
-        let named = region_runs::NamedStacks::of(keys.keys());
+        let named = region_runs::NamedStacks::from_keys(keys.keys());
         let stacks = NamedStacks {
             patterns: named.stacks,
             region: named.region.as_deref().map(str::parse).transpose()?,
@@ -156,7 +159,7 @@ impl Rollback {
         }
 
         let message = format!("`{given}` is not a deploy of the app in this folder");
-        Err(Error::of(Code::CannotRollBack, message).hint(
+        Err(Error::with_code(Code::CannotRollBack, message).hint(
             "run the command in the folder of the app that it deployed, or name the stacks to roll back",
         ))
     }
@@ -237,7 +240,7 @@ async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Resu
 
     let message =
         format!("the last deploy under the app name `{name}` includes no stack of the app in this folder");
-    Err(Error::of(Code::CannotRollBack, message)
+    Err(Error::with_code(Code::CannotRollBack, message)
         .hint(format!("name the stacks to roll back, or add `--app-name {name}` to undo that deploy anyway")))
 }
 

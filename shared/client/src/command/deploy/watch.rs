@@ -23,11 +23,11 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
     let app = config.app()?;
     if app.source.is_none() {
         let message = "`watch` needs an app with a `cdk.json`, and cannot watch a synthesized cloud assembly";
-        return Err(Error::of(Code::InvalidInput, message).hint("run it in the folder of the app"));
+        return Err(Error::with_code(Code::InvalidInput, message).hint("run it in the folder of the app"));
     }
     if deploy.plan.is_some() || deploy.dry_run || config.print {
         let message = "`watch` cannot be used with `--plan`, `--dry-run` or `--print`";
-        return Err(Error::of(Code::InvalidInput, message).hint("leave out that flag"));
+        return Err(Error::with_code(Code::InvalidInput, message).hint("leave out that flag"));
     }
     let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(deploy.outputs_file()).collect();
     let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);

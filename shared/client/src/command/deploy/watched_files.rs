@@ -235,7 +235,7 @@ mod tests {
         }
         write(&app.join("cdk.json"), &json!({ "watch": setting }).to_string()).unwrap();
         let written = [app.join("cdk.out"), app.join("./out.json")];
-        let files = WatchedFiles::new(&Settings::of(&app)?, &[&written[0], &written[1]])?;
+        let files = WatchedFiles::new(&Settings::read_folder(&app)?, &[&written[0], &written[1]])?;
         let name = |path: PathBuf| {
             path.strip_prefix(&app).or(path.strip_prefix(&root)).unwrap().display().to_string()
         };

@@ -52,7 +52,7 @@ impl Existing {
         if stacks.is_empty() || stacks.keys().any(is_ambiguous) {
             return region_runs::split(stacks);
         }
-        vec![NamedStacks::of(stacks.keys())]
+        vec![NamedStacks::from_keys(stacks.keys())]
     }
 }
 
@@ -75,10 +75,10 @@ impl Deployed<'_> {
                         "no stack of the app that matches `{}` is deployed",
                         self.config.stacks.join(" ")
                     );
-                    return Err(Error::of(Code::StackNotFound, message)
+                    return Err(Error::with_code(Code::StackNotFound, message)
                         .hint(format!("{} lists all stacks", NextCommand::status())));
                 }
-                refuse_namesakes(NamedStacks::of(stacks.keys()), &stacks, &on_record)
+                refuse_namesakes(NamedStacks::from_keys(stacks.keys()), &stacks, &on_record)
             }
         }
     }
@@ -158,7 +158,7 @@ fn named_or_only(app: &App, assembly: &Assembly) -> Result<Vec<String>> {
 
     let top_level = patterns::top_level(assembly);
     if top_level.len() != 1 || app.is_whole_stage {
-        return Err(Error::of(Code::InvalidInput, "specify which stacks of the app to use")
+        return Err(Error::with_code(Code::InvalidInput, "specify which stacks of the app to use")
             .hint(format!("{} shows their names, and `--all` selects all", NextCommand::list())));
     }
     Ok(patterns::at(assembly, &top_level).map(|stack| stack.artifact.display_name.clone()).collect())

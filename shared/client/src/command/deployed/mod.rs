@@ -92,7 +92,7 @@ impl Deployed<'_> {
             in_app.retain(|key, _| on_record.contains(key));
         }
 
-        let mut named = NamedStacks::of(in_app.keys());
+        let mut named = NamedStacks::from_keys(in_app.keys());
         let others = self.as_named(&others);
         if !others.stacks.is_empty() && others.region != named.region {
             named.region = None;
@@ -108,7 +108,7 @@ impl Deployed<'_> {
             Ok([name]) => Ok((name, region)),
             Err(names) => {
                 let message = format!("the command takes one stack, but several match: {}", names.join(", "));
-                Err(Error::of(Code::AmbiguousStack, message)
+                Err(Error::with_code(Code::AmbiguousStack, message)
                     .hint("give its construct path, or add `--region`"))
             }
         }
@@ -162,7 +162,7 @@ impl Deployed<'_> {
                 "the app has `{path}` in account {account}, but your credentials are for account {}",
                 self.client.account
             );
-            return Err(Error::of(Code::WrongAccount, message)
+            return Err(Error::with_code(Code::WrongAccount, message)
                 .hint(format!("use credentials for account {account}; {NAMESAKE}")));
         }
 
@@ -171,7 +171,8 @@ impl Deployed<'_> {
         match self.config.only_region() {
             Some(asked) if !asked.eq_ignore_ascii_case(key.region.as_str()) => {
                 let message = format!("the app has `{path}` in {}, but you asked for {asked}", key.region);
-                Err(Error::of(Code::StackNotFound, message).hint(format!("leave out `--region`; {NAMESAKE}")))
+                Err(Error::with_code(Code::StackNotFound, message)
+                    .hint(format!("leave out `--region`; {NAMESAKE}")))
             }
             _ => Ok(key),
         }
@@ -194,7 +195,9 @@ impl Deployed<'_> {
     /// Lists the stacks that have a record. For a caller who may only start runs, the run has to find out.
     async fn on_record(&self, meant: &Dependencies) -> Result<BTreeSet<RecordKey>> {
         match self.client.stacks().await {
-            Err(error) if error.is(Code::AccessDenied) && NamedStacks::of(meant.keys()).region.is_some() => {
+            Err(error)
+                if error.is(Code::AccessDenied) && NamedStacks::from_keys(meant.keys()).region.is_some() =>
+            {
                 Ok(meant.keys().cloned().collect())
             }
             stacks => Ok(stacks?.into_iter().map(|stack| stack.key).collect()),
@@ -245,8 +248,11 @@ impl Deployed<'_> {
             }
         }
         if stacks.is_empty() {
-            return Err(Error::of(Code::CannotAdopt, "CloudFormation has none of these stacks of the app")
-                .hint(format!("to create them, run {}", NextCommand::deploy())));
+            return Err(Error::with_code(
+                Code::CannotAdopt,
+                "CloudFormation has none of these stacks of the app",
+            )
+            .hint(format!("to create them, run {}", NextCommand::deploy())));
         }
         Ok((region_runs::split(stacks), Some(app)))
     }
@@ -279,7 +285,7 @@ fn refuse_namesakes(
                 "the selected stacks are not all in one known region, and the command could also affect {other}, which only \
                  has the same name as one of them"
             );
-            Err(Error::of(Code::AmbiguousStack, message)
+            Err(Error::with_code(Code::AmbiguousStack, message)
                 .hint("run the command for each region, with `--region`"))
         }
         _ => Ok(named),
@@ -309,7 +315,7 @@ pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<V
         |name: &String| match resources.iter().find(|resource| resource.path.as_ref() == Some(name)) {
             Some(resource) => Ok(resource.address().logical_id().into()),
             None if name.contains('/') => {
-                let error = Error::of(
+                let error = Error::with_code(
                     Code::InvalidInput,
                     format!("no resource of these stacks has the construct path `{name}`"),
                 );

@@ -29,7 +29,7 @@ impl Deployed<'_> {
         if stacks.is_empty() {
             let message =
                 format!("no stack of the app that matches `{}` is deployed", self.config.stacks.join(" "));
-            return Err(Error::of(Code::StackNotFound, message)
+            return Err(Error::with_code(Code::StackNotFound, message)
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
         Ok(stacks)

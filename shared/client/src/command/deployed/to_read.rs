@@ -35,7 +35,8 @@ impl StackFilter {
     /// Returns the error for a filter that has no deployed stack.
     pub fn nothing_found(&self) -> Error {
         let message = format!("no deployed stack matches `{}`", self.words().join(" "));
-        Error::of(Code::StackNotFound, message).hint(format!("{} lists all stacks", NextCommand::status()))
+        Error::with_code(Code::StackNotFound, message)
+            .hint(format!("{} lists all stacks", NextCommand::status()))
     }
 }
 
@@ -52,7 +53,7 @@ impl Deployed<'_> {
         if !self.has_patterns_without_app() {
             return Box::pin(self.find()).await;
         }
-        Ok(NamedStacks::of(&self.matching_keys().await?))
+        Ok(NamedStacks::from_keys(&self.matching_keys().await?))
     }
 
     /// Does the same as [`Self::names`], with the patterns of [`Self::find_to_read`].
@@ -60,7 +61,7 @@ impl Deployed<'_> {
         if !self.has_patterns_without_app() {
             return Box::pin(self.names()).await;
         }
-        Ok(NamedStacks::of(&self.matching_keys().await?))
+        Ok(NamedStacks::from_keys(&self.matching_keys().await?))
     }
 
     /// Returns the deployed stacks that the arguments match, and fails if there is none.

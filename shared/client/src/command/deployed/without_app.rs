@@ -50,7 +50,7 @@ impl Deployed<'_> {
             }
             keys.insert(key);
         }
-        (!keys.is_empty()).then(|| NamedStacks::of(&keys))
+        (!keys.is_empty()).then(|| NamedStacks::from_keys(&keys))
     }
 
     /// Returns a name of the command that may be the construct path of its stack. With other variables, the app may have meant another
@@ -99,7 +99,7 @@ impl Deployed<'_> {
                 let message = format!(
                     "the app failed to synthesize, and `{name}` is ambiguous: it is also the construct path of {key}"
                 );
-                return Err(Error::of(Code::AmbiguousStack, message).hint(
+                return Err(Error::with_code(Code::AmbiguousStack, message).hint(
                     "fix the app; to select the deployed stack with that name, run the command outside of the app's folder",
                 ));
             }

@@ -16,7 +16,7 @@ impl Explain {
     pub fn run(self, terminal: &Terminal) -> Result<()> {
         let name = self.error.trim_end_matches(':');
         let Some(code) = Code::ALL.iter().find(|code| code.name().eq_ignore_ascii_case(name)) else {
-            let error = Error::of(Code::InvalidInput, format!("cdkd has no error `{name}`"));
+            let error = Error::with_code(Code::InvalidInput, format!("cdkd has no error `{name}`"));
             let names = Code::ALL.iter().map(|code| code.name());
             return Err(match cdkd_core::error::nearest(name, names) {
                 Some(near) => error.hint(format!("did you mean `{near}`?")),

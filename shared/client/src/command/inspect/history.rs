@@ -56,7 +56,7 @@ impl History {
             }
 
             let message = format!("cdkd knows no deploys of a stack `{}`", filter.words().join("` or `"));
-            return Err(Error::of(Code::StackNotFound, message)
+            return Err(Error::with_code(Code::StackNotFound, message)
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
         if config.json {

@@ -95,7 +95,7 @@ fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
     for (output, value) in outputs {
         let name = format!("{prefix}{}", variable(output));
         let refused = |why: &str, hint: &str| {
-            Err(Error::of(
+            Err(Error::with_code(
                 Code::InvalidInput,
                 format!("the output `{output}` would become the shell variable `{name}`, {why}"),
             )

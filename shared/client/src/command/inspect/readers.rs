@@ -62,7 +62,7 @@ impl OutputReads {
     }
 
     /// Returns the reads of the outputs of a stack and of its nested stacks, each with its reader. A stack is no reader of itself.
-    pub fn of_producer<'r>(
+    pub fn for_producer<'r>(
         &'r self,
         producer: &'r RecordKey,
     ) -> impl Iterator<Item = (&'r RecordKey, &'r OutputRead)> {
@@ -106,7 +106,7 @@ mod tests {
         let readers = |stack: &str| -> Vec<String> {
             let key = RecordKey::parse(stack, "eu-west-1").unwrap();
             reads
-                .of_producer(&key)
+                .for_producer(&key)
                 .map(|(reader, read)| format!("{} {}", reader.stack, read.output))
                 .collect()
         };

@@ -46,7 +46,7 @@ impl Resources {
                 }
                 return Ok(resources);
             }
-            name.parse::<StackName>().map_err(|_| Error::of(Code::StackNotFound, ""))?;
+            name.parse::<StackName>().map_err(|_| Error::with_code(Code::StackNotFound, ""))?;
             let (stack, region) = deployed.name().await?;
             let stack: StackName = stack.parse()?;
             client.resources(&client.find_stack(stack.root().as_str(), region.as_deref()).await?).await
@@ -63,7 +63,7 @@ impl Resources {
             && !is_pattern(&name)
         {
             let NamedStacks { stacks, region } = match deployed.find().await {
-                Err(error) if error.is(Code::AppNotFound) => NamedStacks::of([]),
+                Err(error) if error.is(Code::AppNotFound) => NamedStacks::from_keys([]),
                 found => found?,
             };
             resources = resources_of(&client, &stacks, region.as_deref()).await;
@@ -76,7 +76,7 @@ impl Resources {
             let message = format!(
                 "`{name}` is neither a deployed stack nor the physical id or the ARN of a resource in one"
             );
-            return Err(Error::of(Code::StackNotFound, message)
+            return Err(Error::with_code(Code::StackNotFound, message)
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
         resources.sort_by(|a, b| (&a.stack, a.name()).cmp(&(&b.stack, b.name())));

@@ -216,7 +216,8 @@ fn is_plan(execution: &Execution) -> bool {
 }
 
 fn no_run(message: &str) -> Error {
-    Error::of(Code::InvalidInput, message).hint(format!("{} lists the newest runs", NextCommand::runs()))
+    Error::with_code(Code::InvalidInput, message)
+        .hint(format!("{} lists the newest runs", NextCommand::runs()))
 }
 
 #[derive(Args)]

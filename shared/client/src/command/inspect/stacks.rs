@@ -77,7 +77,7 @@ fn json_rows(key: &RecordKey, consumers: &[Consumer], reads: &OutputReads) -> Ve
     for consumer in consumers {
         rows.push(json!({ "stack": consumer.stack, "region": consumer.region, "export": consumer.export }));
     }
-    for (reader, read) in reads.of_producer(key) {
+    for (reader, read) in reads.for_producer(key) {
         rows.push(json!({ "stack": reader.stack, "region": reader.region, "output": read.output }));
     }
     rows
@@ -91,7 +91,7 @@ async fn print_users(
     reads: &OutputReads,
     terminal: &Terminal,
 ) {
-    let readers: Vec<_> = reads.of_producer(key).collect();
+    let readers: Vec<_> = reads.for_producer(key).collect();
     for warning in warnings {
         terminal.note(&format!("{}: {warning}", terminal.paint(Color::Yellow, "warning")));
     }

@@ -96,7 +96,7 @@ impl Restore {
 async fn invoke(client: &Client, payload: &Value) -> Result<(Value, Restored)> {
     let response = client.invoke(FUNCTION, payload).await?;
     let restored = Restored::deserialize(&response).map_err(|_| {
-        Error::of(
+        Error::with_code(
             Code::InvalidInput,
             "this version of `cdkdctl` cannot read the response of the installed cdkd",
         )

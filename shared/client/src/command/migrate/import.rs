@@ -56,7 +56,7 @@ impl Import {
             ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
         }
         if ids.is_empty() {
-            return Err(Error::of(Code::InvalidInput, "no resources to import were specified")
+            return Err(Error::with_code(Code::InvalidInput, "no resources to import were specified")
                 .hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"));
         }
         request.input.adopt = Some(Adoption::Resources(ids));
@@ -107,7 +107,7 @@ fn only_stack(request: &Request) -> Result<String> {
         stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
     }
     let error = || {
-        Error::of(Code::InvalidInput, "the file of `--resource-mapping` applies to exactly one stack")
+        Error::with_code(Code::InvalidInput, "the file of `--resource-mapping` applies to exactly one stack")
             .hint("name that stack, and no other, in the command")
     };
     <[String; 1]>::try_from(stacks)

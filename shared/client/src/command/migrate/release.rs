@@ -64,7 +64,7 @@ impl Release {
     pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
         if config.print && self.resources.is_empty() {
             let message = "`--print` does not work with `release`, which needs too many commands";
-            return Err(Error::of(Code::InvalidInput, message)
+            return Err(Error::with_code(Code::InvalidInput, message)
                 .hint("use `--dry-run` to see what the release would do"));
         }
         let client = connect(config, terminal).await?;
@@ -75,7 +75,7 @@ impl Release {
         }
 
         let stacks = Box::pin(deployed.to_release()).await?;
-        NamedStacks { stacks: self.stacks, region: self.region } = NamedStacks::of(stacks.keys());
+        NamedStacks { stacks: self.stacks, region: self.region } = NamedStacks::from_keys(stacks.keys());
         Box::pin(self.give_back(&client, stacks, terminal)).await
     }
 
@@ -141,7 +141,7 @@ impl Release {
                 let message = format!(
                     "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
                 );
-                return Err(Error::of(Code::CannotRelease, message).hint("run the same command again"));
+                return Err(Error::with_code(Code::CannotRelease, message).hint("run the same command again"));
             }
         }
 
@@ -181,7 +181,7 @@ impl Release {
         let found = Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record }.runs();
         if found.len() > 1 && self.plan.is_some() {
             let message = "`--plan` works in one region at a time, and these stacks are in several regions";
-            return Err(Error::of(Code::AmbiguousStack, message)
+            return Err(Error::with_code(Code::AmbiguousStack, message)
                 .hint("add `--region`, and run the command once for each region"));
         }
 
@@ -238,7 +238,7 @@ impl Release {
                     named.name(),
                     other.name()
                 );
-                return Err(Error::of(Code::InvalidInput, message)
+                return Err(Error::with_code(Code::InvalidInput, message)
                     .hint("release both, with one `--resource` for each; or first change the logical id of one of them, and deploy"));
             }
         }
@@ -296,11 +296,11 @@ async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
     // An earlier installation cannot tell. The run that forgets the stacks looks again.
     let lost = client.lost_records().await.unwrap_or_default();
     if let Some(LossReport { key, problem }) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
-        return Err(Error::of(Code::StateRecordLost, problem.describe(key)).hint(problem.hint(key)));
+        return Err(Error::with_code(Code::StateRecordLost, problem.describe(key)).hint(problem.hint(key)));
     }
 
     let twin = client.twins(keys).await?.into_iter().find(|twin| twin.shared.is_empty());
-    twin.map_or(Ok(()), |twin| Err(Error::of(Code::CannotRelease, twin.message()).hint(twin.hint())))
+    twin.map_or(Ok(()), |twin| Err(Error::with_code(Code::CannotRelease, twin.message()).hint(twin.hint())))
 }
 
 /// Refuses what the rules of the installation forbid, before CloudFormation imports anything. Returns the id of the plan if they
@@ -377,7 +377,7 @@ async fn refuse_producers(
     plans: impl Iterator<Item = &HandBack>,
     all: &[RecordKey],
 ) -> Result<()> {
-    let deployed = plans.filter_map(|plan| Deployed::of_template(&plan.template));
+    let deployed = plans.filter_map(|plan| Deployed::from_template(&plan.template));
     let needs: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
     for need in needs.iter().filter(|need| !all.contains(need)) {
         match client.record(need).await {
@@ -394,7 +394,7 @@ async fn refuse_producers(
                 } else {
                     format!("release it first: {}", NextCommand::release([need]))
                 };
-                return Err(Error::of(Code::CannotRelease, message).hint(hint));
+                return Err(Error::with_code(Code::CannotRelease, message).hint(hint));
             }
         }
     }

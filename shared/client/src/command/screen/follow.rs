@@ -70,7 +70,7 @@ impl Ended {
         let is_unreadable = view.shown.is_empty() && show::items(&result["shown"]).next().is_some();
         let error = error.or_else(|| {
             is_unreadable.then(|| {
-                Error::of(
+                Error::with_code(
                     Code::InvalidInput,
                     "this version of `cdkdctl` cannot read the plan of the installed cdkd",
                 )
@@ -262,7 +262,7 @@ async fn follow_as(
 /// Returns the folder of a run in the runs bucket.
 pub fn folder_of(execution: &str) -> String {
     let name = execution_name(execution);
-    format!("runs/{}", Run::of_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
+    format!("runs/{}", Run::from_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
 }
 
 async fn constructs(client: &Client, folder: &str) -> Constructs {

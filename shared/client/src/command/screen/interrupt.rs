@@ -49,15 +49,15 @@ pub struct Interrupts(&'static Flags);
 impl Interrupts {
     /// Catches Ctrl-C.
     pub fn catch() -> Self {
-        Self::of(&INTERRUPT)
+        Self::from_flags(&INTERRUPT)
     }
 
     /// Catches the signal with which runners end a job.
     pub fn catch_termination() -> Self {
-        Self::of(&TERMINATION)
+        Self::from_flags(&TERMINATION)
     }
 
-    fn of(flags: &'static Flags) -> Self {
+    fn from_flags(flags: &'static Flags) -> Self {
         flags.was_pressed.store(false, Ordering::SeqCst);
         flags.ends_command.store(false, Ordering::SeqCst);
         Self(flags)

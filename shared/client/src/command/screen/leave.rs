@@ -52,7 +52,10 @@ pub async fn on_signal(
             terminations.end_command();
         }
         if has_left {
-            return Error::of(Code::Cancelled, "the run was removed from the queue, and changed nothing");
+            return Error::with_code(
+                Code::Cancelled,
+                "the run was removed from the queue, and changed nothing",
+            );
         }
         if let Err(error) = ask(client, execution, interrupts, terminal).await {
             return error;
@@ -98,7 +101,7 @@ pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -
 async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal: &Terminal) -> Result<()> {
     let name = show::short(execution_name(execution));
     let goes_on = || {
-        Error::of(Code::StillRunning, "the run continues").hint(format!(
+        Error::with_code(Code::StillRunning, "the run continues").hint(format!(
             "{} shows its progress again, and {} cancels it",
             NextCommand::logs(name),
             NextCommand::cancel(Some(name))

@@ -86,7 +86,7 @@ impl Color {
 
 impl OutputStyle {
     /// Follows <https://no-color.org> and <https://bixense.com/clicolors>.
-    fn of(output: &Term, no_color: bool) -> Self {
+    fn detect(output: &Term, no_color: bool) -> Self {
         let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty() && value != "0");
         Self {
             has_colors: !no_color
@@ -145,8 +145,8 @@ impl Terminal {
                 && io::stderr().is_terminal()
                 && (!config.ci || io::stdout().is_terminal()),
             logs_to_output: config.ci && !quiet,
-            progress: OutputStyle::of(&Term::stderr(), config.no_color),
-            results: OutputStyle::of(&Term::stdout(), config.no_color),
+            progress: OutputStyle::detect(&Term::stderr(), config.no_color),
+            results: OutputStyle::detect(&Term::stdout(), config.no_color),
             run_is_tentative: false,
             has_named_explain: Arc::default(),
             sign_in_flags: SignInFlags::new(config),
@@ -154,7 +154,7 @@ impl Terminal {
     }
 
     /// Returns a terminal for one of several runs at the same time. It has no lines that change.
-    pub fn of_account(&self, account: &str) -> Self {
+    pub fn for_account(&self, account: &str) -> Self {
         self.clear();
         Self { live: None, prefix: format!("{account}  "), ..self.clone() }
     }
@@ -359,7 +359,7 @@ impl Terminal {
     /// Asks a question, and returns the response.
     pub fn ask(&self, question: &str) -> Result<String> {
         let failed = |error: io::Error| {
-            Error::of(Code::FileUnusable, format!("could not ask a question on the terminal: {error}"))
+            Error::with_code(Code::FileUnusable, format!("could not ask a question on the terminal: {error}"))
         };
         self.clear();
         write!(io::stderr(), "{}", self.progress.render(question)).map_err(failed)?;
@@ -375,7 +375,7 @@ impl Terminal {
     /// Fails with `NotConfirmed` if there is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
         if !io::stdin().is_terminal() {
-            let error = Error::of(
+            let error = Error::with_code(
                 Code::NotConfirmed,
                 "this command needs a confirmation, but there is no terminal to prompt on",
             );
@@ -465,7 +465,7 @@ mod tests {
     #[test]
     fn only_the_first_error_points_to_explain() {
         let terminal = Terminal::plain();
-        let error = Error::of(Code::StackLocked, "the stack is locked");
+        let error = Error::with_code(Code::StackLocked, "the stack is locked");
         let shown = [terminal.error(&error), terminal.for_results().error(&error)].concat();
         assert_eq!(shown.matches("cdkdctl explain").count(), 1, "{shown}");
     }

@@ -54,7 +54,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     let mut findings =
         vec![Finding::healthy(place), Finding::healthy(format!("cdkdctl has version {RELEASE}"))];
     let installation = client.installation().await?;
-    findings.push(of_stack(installation.as_ref()));
+    findings.push(check_stack(installation.as_ref()));
     if let Some(installation) = &installation {
         findings.extend(Box::pin(examine(&client, installation, terminal)).await);
     }
@@ -75,17 +75,17 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
         return Ok(());
     }
     let message = format!("{problems} of {} checks found a problem", findings.len());
-    Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
+    Err(Error::with_code(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
 }
 
 async fn examine(client: &Client, installation: &Installation, terminal: &Terminal) -> Vec<Finding> {
     let (storage, alarms, expired, lost, twins, scrub, index) = futures::join!(
-        of_storage(client),
-        of_alarms(client),
+        check_storage(client),
+        check_alarms(client),
         client.expired_stacks(now().as_millis()),
         client.lost_records(),
-        of_twins(client),
-        of_last_scrub(client),
+        check_twins(client),
+        check_last_scrub(client),
         client.why_index_queue_is_unread(),
     );
 
@@ -93,7 +93,7 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
     for found in [storage, alarms] {
         findings.extend(found.unwrap_or_else(|error| vec![Finding::problem(error.to_string())]));
     }
-    findings.extend(of_rules(&installation.parameters));
+    findings.extend(check_rules(&installation.parameters));
 
     // The caller may lack the permissions for these, and an earlier installation may not know them.
     findings.extend(or_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
@@ -109,12 +109,12 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
     findings
 }
 
-async fn of_storage(client: &Client) -> Result<Vec<Finding>> {
+async fn check_storage(client: &Client) -> Result<Vec<Finding>> {
     let response = client.query("cdkd-bootstrap", &json!({ "action": "info" })).await?;
-    Ok(of_info(StorageInfo::read(&response)?))
+    Ok(check_info(StorageInfo::read(&response)?))
 }
 
-async fn of_alarms(client: &Client) -> Result<Vec<Finding>> {
+async fn check_alarms(client: &Client) -> Result<Vec<Finding>> {
     let alarms = client.alarms().await?;
     if alarms.is_empty() {
         return Ok(vec![Finding::healthy("no alarm is in ALARM state")]);
@@ -124,14 +124,14 @@ async fn of_alarms(client: &Client) -> Result<Vec<Finding>> {
     Ok(alarms.into_iter().map(describe).map(Finding::problem).collect())
 }
 
-async fn of_twins(client: &Client) -> Result<Vec<Finding>> {
+async fn check_twins(client: &Client) -> Result<Vec<Finding>> {
     let keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
     let twins = client.twins(&keys).await?;
     Ok(twins.iter().map(|twin| Finding::problem(format!("{}: {}", twin.message(), twin.hint()))).collect())
 }
 
 /// Reports the last scrub of all stacks if it has failed. One that fails before its search sets off no alarm.
-async fn of_last_scrub(client: &Client) -> Result<Option<Finding>> {
+async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
     const RECENT: i32 = 20;
 
     for execution in
@@ -155,7 +155,7 @@ async fn of_last_scrub(client: &Client) -> Result<Option<Finding>> {
 }
 
 /// Reports the patterns in the rules of the installation that protect nothing.
-fn of_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
+fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
     let mut findings = Vec::new();
 
     for rule in ["SavedPlanStacks", "NamedDataLossStacks", "ReviewedStacks"] {
@@ -183,7 +183,7 @@ fn expiry_finding(stack: &ExpiredStack) -> Finding {
     }
 }
 
-fn of_stack(installation: Option<&Installation>) -> Finding {
+fn check_stack(installation: Option<&Installation>) -> Finding {
     let Some(found) = installation else {
         return Finding::problem(format!(
             "cdkd is not installed there: run {}, or set `AWS_REGION`",
@@ -205,7 +205,7 @@ fn parse_stack(text: &str) -> Option<RecordKey> {
     RecordKey::parse(stack, region).ok()
 }
 
-fn of_version(version: &str, commit: Option<&str>) -> Finding {
+fn check_version(version: &str, commit: Option<&str>) -> Finding {
     let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
     if installed == RELEASE {
         return Finding::healthy(format!("the functions have version {installed}, like cdkdctl"));
@@ -217,11 +217,11 @@ fn of_version(version: &str, commit: Option<&str>) -> Finding {
 }
 
 /// Reads the response of `cdkd-bootstrap` about its version, the state bucket and asset storage.
-fn of_info(
+fn check_info(
     StorageInfo { version, commit, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
 ) -> Vec<Finding> {
     let records = format!("`{state_bucket}` has the state records of {}", several(stacks, "stack"));
-    let mut findings = vec![of_version(&version, commit.as_deref()), Finding::healthy(records)];
+    let mut findings = vec![check_version(&version, commit.as_deref()), Finding::healthy(records)];
 
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");
@@ -256,7 +256,8 @@ mod tests {
     fn a_rule_that_can_match_no_stack_is_a_problem() {
         let parameters =
             [("NamedDataLossStacks", "Prod/*, Prod-*"), ("SavedPlanStacks", ""), ("ReviewedStacks", "*")];
-        let findings = of_rules(&parameters.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        let findings =
+            check_rules(&parameters.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
 
         assert_eq!(findings.len(), 1);
         assert!(
@@ -276,7 +277,7 @@ mod tests {
                 { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON", "details": {} } },
             ],
         });
-        let findings = of_info(StorageInfo::read(&info).unwrap());
+        let findings = check_info(StorageInfo::read(&info).unwrap());
         let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
         assert_eq!(told, [true, true, false, true, false, false]);
         assert!(
@@ -285,7 +286,7 @@ mod tests {
             findings[0].message
         );
         assert!(findings[4].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[4].message);
-        assert!(!of_stack(None).is_healthy);
+        assert!(!check_stack(None).is_healthy);
         assert!(StorageInfo::read(&json!({ "assets": 5 })).is_err());
     }
 }

@@ -35,13 +35,16 @@ impl Functions {
             return Self::Built(beside);
         }
         let of_cargo = program.ancestors().nth(2).and_then(|root| {
-            Self::of_cargo(root, &serde_json::from_slice(&fs::read(root.join(".crates2.json")).ok()?).ok()?)
+            Self::from_cargo_list(
+                root,
+                &serde_json::from_slice(&fs::read(root.join(".crates2.json")).ok()?).ok()?,
+            )
         });
         of_cargo.unwrap_or_else(|| Self::Built("target/package".into()))
     }
 
     /// Reads cargo's list of installed packages, whose keys are like `cdkd-client 1.0.0 (git+URL?branch=main#REVISION)`.
-    fn of_cargo(root: &Path, list: &Value) -> Option<Self> {
+    fn from_cargo_list(root: &Path, list: &Value) -> Option<Self> {
         let installed =
             list["installs"].as_object()?.keys().find(|package| package.starts_with("cdkd-client "))?;
         let (url, revision) = installed.split_once(" (git+")?.1.strip_suffix(')')?.rsplit_once('#')?;
@@ -79,7 +82,7 @@ impl Functions {
 }
 
 pub fn not_built(why: &str) -> Error {
-    Error::of(Code::FileUnusable, format!("cdkd cannot be installed, because its Lambda functions are not built: {why}")).hint(
+    Error::with_code(Code::FileUnusable, format!("cdkd cannot be installed, because its Lambda functions are not built: {why}")).hint(
         "use `cdkdctl` from a release archive of cdkd, which has them prebuilt; building them needs git, Rust and Python 3",
     )
 }
@@ -121,7 +124,7 @@ mod tests {
         let of = |source: &str| {
             let installs =
                 json!({ "other 1.0.0 (git+https://a/b#1)": {}, format!("cdkd-client 0.1.0 ({source})"): {} });
-            Functions::of_cargo(Path::new("root"), &json!({ "installs": installs }))
+            Functions::from_cargo_list(Path::new("root"), &json!({ "installs": installs }))
         };
         let url = "https://example.com/cdkd".into();
         let revision = "abc".into();

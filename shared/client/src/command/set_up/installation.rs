@@ -253,7 +253,7 @@ async fn refuse_during_runs(client: &Client) -> Result<()> {
     }
     let message =
         format!("cdkd cannot be upgraded or removed while runs are in progress: {}", names.join(", "));
-    Err(Error::of(Code::RunsAtWork, message)
+    Err(Error::with_code(Code::RunsAtWork, message)
         .hint("wait until they have ended, or add `--now`, which may make them fail"))
 }
 

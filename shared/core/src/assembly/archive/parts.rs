@@ -50,7 +50,7 @@ impl Parts {
     }
 
     /// Returns the part that contains this path.
-    pub fn of(&self, path: &str) -> Option<&ZipObject> {
+    pub fn containing(&self, path: &str) -> Option<&ZipObject> {
         self.parts.iter().find(|(asset, _)| is_within(path, asset)).map(|(_, part)| part)
     }
 }
@@ -86,7 +86,7 @@ mod tests {
     fn a_part_has_only_its_own_paths() {
         let parts = Parts::parse(br#"{"parts": {"asset.1": {"key": "k", "etag": "e", "size": 7}}}"#).unwrap();
         let found = ["asset.1", "asset.1/a/b", "asset.12", "asset.1.zip", "manifest.json"]
-            .map(|path| parts.of(path).is_some());
+            .map(|path| parts.containing(path).is_some());
         assert_eq!(found, [true, true, false, false, false]);
         assert_eq!(Parts::parse(&format::write(&parts)).unwrap(), parts);
         for list in [r#"{"formatVersion": 2, "parts": {}}"#, "[]"] {

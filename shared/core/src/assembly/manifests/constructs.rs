@@ -43,7 +43,7 @@ pub(super) fn source_in(trace: &Value) -> Option<String> {
 }
 
 /// Returns the constructs by the ids of their resources. `templates` are those of a stack by their paths.
-pub(crate) fn of_stack<'t>(
+pub(crate) fn in_stack<'t>(
     templates: impl Iterator<Item = (&'t StackPath, &'t [u8])>,
     metadata: &Metadata,
 ) -> BTreeMap<ResourceAddress, Construct> {
@@ -101,7 +101,7 @@ mod tests {
         let store = json!({"Metadata": {"aws:cdk:path": "Dev/Api/Store/Resource"}});
         let template = json!({"Resources": {"Store": store, "Jobs": {}, "Twice": {}}}).to_string();
         assert_eq!(
-            json!(of_stack([(&"Inner".into(), template.as_bytes())].into_iter(), &metadata)),
+            json!(in_stack([(&"Inner".into(), template.as_bytes())].into_iter(), &metadata)),
             json!({"Inner~Jobs": {"path": "Dev/Api/Jobs"}, "Inner~Store": {"path": "Dev/Api/Store", "source": "/app (2)/api.ts:21:5"}})
         );
     }

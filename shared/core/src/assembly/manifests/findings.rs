@@ -17,7 +17,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub fn of(stacks: &[&AssemblyStack], document: Documents<'_>) -> Self {
+    pub fn from_stacks(stacks: &[&AssemblyStack], document: Documents<'_>) -> Self {
         let mut findings = Self::default();
 
         for AssemblyStack { artifact, .. } in stacks {

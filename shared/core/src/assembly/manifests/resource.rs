@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::asset_manifest::AssetManifest;
-use super::constructs::{of_stack, shortened};
+use super::constructs::{in_stack, shortened};
 use super::metadata::Metadata;
 use super::tree::{Assembly, AssemblyStack};
 use crate::address::{ResourceAddress, StackPath};
@@ -86,7 +86,7 @@ pub fn find(
     let mut all = Vec::new();
     let mut templates = Vec::new();
     for stack in &assembly.stacks {
-        all.extend(of_types(stack, file, types, &mut templates)?);
+        all.extend(resources_with_types(stack, file, types, &mut templates)?);
     }
     let path = shortened(wanted.trim_matches('/'));
     let is_called = |resource: &&DeclaredResource| {
@@ -113,7 +113,7 @@ pub fn find(
 
 /// Returns the resources of these types in a stack, and adds its templates to `templates`. The caller has to give the complete
 /// list of templates to the resource that it chooses.
-fn of_types(
+fn resources_with_types(
     stack: &AssemblyStack,
     file: ReadFile<'_>,
     types: &[&str],
@@ -141,7 +141,7 @@ fn of_types(
             unread.extend(inner.into_iter().map(|(logical_id, path)| (nested.child(&logical_id), path)));
         }
 
-        let constructs = of_stack([(&nested, bytes.as_slice())].into_iter(), &metadata);
+        let constructs = in_stack([(&nested, bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {

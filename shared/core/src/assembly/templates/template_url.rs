@@ -22,7 +22,7 @@ impl TemplateUrl {
     /// # Errors
     /// Returns `InvalidTemplate` for a URL that names no object in S3. CloudFormation refuses it too.
     pub fn parse(url: &str) -> Result<Self> {
-        Self::of_s3(url).ok_or_else(|| {
+        Self::parse_s3(url).ok_or_else(|| {
             // The query of a signed URL is a credential.
             let address = url.split('?').next().unwrap_or_default();
             Error::new(Code::InvalidTemplate, format!("the `TemplateURL` `{address}` is not an S3 URL"))
@@ -49,7 +49,7 @@ impl TemplateUrl {
         })
     }
 
-    fn of_s3(url: &str) -> Option<Self> {
+    fn parse_s3(url: &str) -> Option<Self> {
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         let rest = address.strip_prefix("https://").or_else(|| address.strip_prefix("http://"))?;
         let (host, path) = rest.split_once('/')?;

@@ -22,7 +22,7 @@ use crate::secrets::dynamic_reference::HEAD;
 use crate::services;
 use crate::services::update_scope::sent_together;
 use crate::stack_plan::live::compare::{Difference, Differences, compare, places_with_secrets};
-use crate::stack_plan::live::resource::{Resource, of_state};
+use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::stack_plan::live::shown::HIDDEN;
 use crate::stack_plan::view::assets::is_new_code;
 use crate::stack_plan::view::differences::differences_as;
@@ -87,7 +87,7 @@ impl<'p> PlannedUpdate<'p> {
             return updates;
         }
 
-        for mut resource in of_state(&step.address, state).unwrap_or_default() {
+        for mut resource in readable_resources(&step.address, state).unwrap_or_default() {
             let Some(before) = properties_of_part(step, &resource, state.properties()) else { continue };
             let Some(desired) = properties_of_part(step, &resource, &step.desired) else { continue };
             let sent = sent_properties(step, &resource, &before, &desired);
@@ -108,7 +108,7 @@ impl<'p> PlannedUpdate<'p> {
             return true;
         }
 
-        for change in differences_as(ValueType::of_resource(type_name), &self.before, &self.desired) {
+        for change in differences_as(ValueType::for_resource(type_name), &self.before, &self.desired) {
             let is_code =
                 is_new_code(&change) || facts(type_name).request.not_sent_again.contains(&top(&change.path));
             let passes_value_on = match (&change.before, &change.after) {

@@ -162,7 +162,8 @@ impl Engine<'_> {
             Ok(None) | Err(_) => return Ok(()),
         };
 
-        if let Some(identity) = ResourceIdentity::of(&intent.type_name, Some(&identifier), &properties)
+        if let Some(identity) =
+            ResourceIdentity::from_properties(&intent.type_name, Some(&identifier), &properties)
             && self.other_owner(&identity, Reach::EveryRecord).await?.is_some()
         {
             self.drop_create(intent).await?;

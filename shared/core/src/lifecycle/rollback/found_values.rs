@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_group_only_the_default_rules_are_noted() {
+    fn only_the_default_rules_of_a_group_are_noted() {
         let everything = json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0", "FromPort": -1, "ToPort": -1 });
         let https = json!({ "IpProtocol": "tcp", "CidrIp": "0.0.0.0/0", "FromPort": 443, "ToPort": 443 });
         let group = |live: Value| {

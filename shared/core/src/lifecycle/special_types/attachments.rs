@@ -142,7 +142,7 @@ impl Engine<'_> {
         let mut wanted: Vec<(String, PhysicalResource)> = parts
             .into_iter()
             .filter_map(|part| {
-                let identity = ResourceIdentity::of(
+                let identity = ResourceIdentity::from_properties(
                     &part.type_name.into(),
                     part.identifier.as_ref().map(PhysicalId::borrowed),
                     &part.desired,

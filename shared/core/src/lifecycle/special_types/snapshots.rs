@@ -76,7 +76,7 @@ impl Deploy<'_> {
     /// Whether a snapshot has to stay although it is outdated, because something else depends on this very one.
     fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
-        pins.of(address, state, &[]).is_some()
+        pins.pin_for(address, state, &[]).is_some()
     }
 
     /// Replaces a snapshot whose sources have changed, if the plan allows that. Returns `None` if there is no need.

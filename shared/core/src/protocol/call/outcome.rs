@@ -274,14 +274,14 @@ mod tests {
         assert_eq!(left(&part, "p|r", "NotStabilized"), some("AWS::IAM::RolePolicy", "p|r"));
         assert_eq!(left(&create, "", "NotStabilized"), None);
         let proof = |intent: &Intent| {
-            Remnant::of(&remnant(intent, Some(&"url/q".into()), "Throttling").unwrap().state)
+            Remnant::from_state(&remnant(intent, Some(&"url/q".into()), "Throttling").unwrap().state)
         };
         assert_eq!(proof(&create), Some(Remnant::Unproven));
         assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Remnant::Proven));
         let by_service = Intent { provider: Some(ProviderKind::Service), ..create.clone() };
         assert_eq!(proof(&by_service), Some(Remnant::Proven));
         let of_anybody = remnant(&by_service, Some(&"url/q".into()), crate::services::UNKNOWN_OWNER).unwrap();
-        assert_eq!(Remnant::of(&of_anybody.state), Some(Remnant::Unproven));
+        assert_eq!(Remnant::from_state(&of_anybody.state), Some(Remnant::Unproven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
         assert_eq!(left(&create, "q", "ResourceConflict"), None);
         assert_eq!(left(&intent("1", Operation::Update), "q", "NotStabilized"), None);

@@ -35,7 +35,7 @@ fn dependents(stacks: &[(&str, Record)]) -> Dependents {
     let mut owner = record("Net", json!({}));
     owner.put_resource(&"Old".into(), ResourceState::new("AWS::SQS::Queue", OLD));
     let extracts: Vec<_> =
-        stacks.iter().map(|(name, record)| (key(name), RecordReferences::of(record))).collect();
+        stacks.iter().map(|(name, record)| (key(name), RecordReferences::from_record(record))).collect();
     find(
         &key("Net"),
         &RemovedResources::all(&owner),

@@ -140,7 +140,7 @@ enum Kind {
 /// # Errors
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names a record that cannot be read. A picture
 /// without it would look complete.
-pub fn of<'r>(
+pub fn from_records<'r>(
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Picture> {
     let mut extracts = BTreeMap::new();
@@ -423,8 +423,8 @@ mod tests {
 
     pub(super) fn picture(records: &[(RecordKey, Record)]) -> Result<Picture> {
         let extracts: Vec<_> =
-            records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
-        of(extracts.iter().map(|(key, extract)| (*key, Ok(extract))))
+            records.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
+        from_records(extracts.iter().map(|(key, extract)| (*key, Ok(extract))))
     }
 
     /// Creates a picture in which two stacks import from `Net`, one of them with an old value. It also has a read of
@@ -529,18 +529,19 @@ mod tests {
     #[test]
     fn e21_a_record_that_cannot_be_read_makes_no_picture() {
         let broken = Record::parse(b"{", &key("C")).unwrap_err();
-        let error = of([(&key("C"), Err(&broken))]).unwrap_err();
+        let error = from_records([(&key("C"), Err(&broken))]).unwrap_err();
         assert_eq!(error.code(), Code::StrongReferenceScanIncomplete);
         assert!(error.message().contains("C (us-east-1)"), "{error}");
         let odd = record("C", json!({ "outputReads": [{}] }));
-        let error = of([(&key("C"), Ok(&RecordReferences::of(&odd)))]).unwrap_err();
+        let error = from_records([(&key("C"), Ok(&RecordReferences::from_record(&odd)))]).unwrap_err();
         assert_eq!(error.code(), Code::StrongReferenceScanIncomplete);
     }
 
     #[test]
     fn e35_records_that_cannot_say_are_named() {
         let old = record_of(3, "Old", json!({}));
-        let picture = of([(&key("Old"), Ok(&RecordReferences::of(&old)))]).unwrap().to_json();
+        let picture =
+            from_records([(&key("Old"), Ok(&RecordReferences::from_record(&old)))]).unwrap().to_json();
         assert!(picture["warnings"][0].as_str().unwrap().contains(": Old (us-east-1);"), "{picture}");
     }
 }

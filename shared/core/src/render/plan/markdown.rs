@@ -53,7 +53,7 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
         }
     }
     let notes: Vec<_> =
-        remarks.notices.iter().chain(remarks.of_run(plans)).map(|remark| one_line(remark)).collect();
+        remarks.notices.iter().chain(remarks.run_warnings(plans)).map(|remark| one_line(remark)).collect();
     if !notes.is_empty() {
         parts.push(folded(&several(notes.len(), "note"), &notes.join("\n")));
     }

@@ -36,7 +36,7 @@ pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
         let titles: Vec<String> = same.into_iter().map(|plan| title(plan, plans)).collect();
         let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
     }
-    let notes = remarks.notices.iter().chain(remarks.of_run(plans));
+    let notes = remarks.notices.iter().chain(remarks.run_warnings(plans));
     stacks.extend(notes.map(|note| ["<p>", &escaped(note), "</p>\n"].concat()));
     let parts = [
         ("{headline}", escaped(headline(plans).trim_end_matches('.'))),

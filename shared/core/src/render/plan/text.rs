@@ -84,7 +84,7 @@ pub struct Remarks<'a> {
 
 impl Remarks<'_> {
     /// Returns the warnings that are not in the plan of a stack.
-    pub(super) fn of_run<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p String> {
+    pub(super) fn run_warnings<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p String> {
         let of_stacks = || plans.iter().flat_map(|plan| &plan.warnings);
         self.warnings.iter().filter(move |warning| of_stacks().all(|shown| shown != *warning))
     }
@@ -93,7 +93,7 @@ impl Remarks<'_> {
     pub(super) fn reasons<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p str> {
         let of_stacks = plans.iter().flat_map(|plan| &plan.warnings).map(String::as_str);
         of_stacks
-            .chain(self.of_run(plans).map(String::as_str))
+            .chain(self.run_warnings(plans).map(String::as_str))
             .filter_map(|notice| notice.strip_prefix(REFUSED))
     }
 }
@@ -145,7 +145,7 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
     for notice in remarks.notices {
         out.add(0, &format!("Note: {notice}"));
     }
-    for warning in remarks.of_run(plans) {
+    for warning in remarks.run_warnings(plans) {
         out.add(0, &format!("! {warning}"));
     }
     if plans.iter().any(|plan| !plan.rights.is_empty()) {

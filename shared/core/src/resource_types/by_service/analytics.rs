@@ -81,7 +81,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Glue::Job",
         names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::of_job), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_job), ..RequestFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
@@ -121,7 +121,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::OpenSearchService::Domain",
         names: NameFacts { naming: Naming::LowerCase("DomainName", 28), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::of_domain), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_domain), ..RequestFacts::ORDINARY },
         cloudformation: CloudFormationFacts {
             update_policies: &["EnableVersionUpgrade"],
             ..CloudFormationFacts::ORDINARY

@@ -71,7 +71,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::ApiGatewayV2::Stage",
-        request: RequestFacts { drop_refused_echoes: Some(echoes::of_stage), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_stage), ..RequestFacts::ORDINARY },
         ..ORDINARY
     },
 ];

@@ -50,7 +50,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: ECS_SERVICE,
         names: NameFacts { naming: Naming::AnyCase("ServiceName", 255), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::of_service), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_service), ..RequestFacts::ORDINARY },
         timing: TimingFacts { typical_seconds: 62, ..TimingFacts::ORDINARY },
         update: UpdateFacts {
             // Each update starts a new deployment, and one whose tasks keep failing does not end by itself.

@@ -156,7 +156,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::EC2::Volume",
-        request: RequestFacts { drop_refused_echoes: Some(echoes::of_volume), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_volume), ..RequestFacts::ORDINARY },
         delete: DeleteFacts { service_delete: Some(ServiceDelete::Volume), ..DeleteFacts::ORDINARY },
         ..ORDINARY
     },

@@ -22,7 +22,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ElasticLoadBalancingV2::ListenerRule",
         request: RequestFacts {
-            drop_refused_echoes: Some(echoes::of_listener_rule),
+            drop_refused_echoes: Some(echoes::trim_listener_rule),
             ..RequestFacts::ORDINARY
         },
         ..ORDINARY
@@ -51,7 +51,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::ElasticLoadBalancingV2::TargetGroup",
         names: NameFacts { naming: Naming::AnyCase("Name", 32), ..NameFacts::ORDINARY },
         request: RequestFacts {
-            drop_refused_echoes: Some(echoes::of_target_group),
+            drop_refused_echoes: Some(echoes::trim_target_group),
             ..RequestFacts::ORDINARY
         },
         timing: TimingFacts { typical_seconds: 17, ..TimingFacts::ORDINARY },

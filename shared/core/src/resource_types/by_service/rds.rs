@@ -97,7 +97,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::RDS::DBInstance",
         names: NameFacts { naming: Naming::LowerCase("DBInstanceIdentifier", 63), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::of_database), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_database), ..RequestFacts::ORDINARY },
         timing: TimingFacts { typical_seconds: 339, update_minutes: 2160, ..TimingFacts::ORDINARY },
         update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
         delete: DeleteFacts {

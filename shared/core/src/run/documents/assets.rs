@@ -117,7 +117,7 @@ impl Listing {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{key:?} {etag:?}");
         }
-        Digest::of(text.as_bytes())
+        Digest::compute(text.as_bytes())
     }
 }
 

@@ -61,14 +61,16 @@ impl Constructs {
                 .err()
                 .unwrap_or(error);
         }
-        let Some(Construct { path, source }) = self.of_error(&Cause::from(&error)) else { return error };
+        let Some(Construct { path, source }) = self.construct_in_error(&Cause::from(&error)) else {
+            return error;
+        };
         let at = source.as_ref().map(|source| format!(", at {source}")).unwrap_or_default();
         let message = format!("{} [{path}{at}]", error.message());
         let error = error.with_message(message).detail("construct", path.as_str());
         source.iter().fold(error, |error, source| error.detail("source", source.as_str()))
     }
 
-    fn of_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
+    fn construct_in_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
         let text = |name: &str| details.get(name)?.as_str();
         if text("construct").is_some() {
             return None;

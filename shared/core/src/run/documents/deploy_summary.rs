@@ -223,6 +223,6 @@ impl DeploySummary {
 
 /// Returns the stacks on which a record depends without reading from them.
 pub fn dependencies(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
-    let edges = Edge::from_reads(key, &Reads::of(record).unwrap_or_default());
+    let edges = Edge::from_reads(key, &Reads::from_record(record).unwrap_or_default());
     edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order).map(|edge| edge.producer).collect()
 }

@@ -158,7 +158,7 @@ mod tests {
                 loses_data: identity == "store",
             });
             let operation = serde_json::from_value(json!(words[0])).unwrap();
-            StepOutline { address: words[1].into(), operation, start: Digest::of(b""), removal }
+            StepOutline { address: words[1].into(), operation, start: Digest::compute(b""), removal }
         };
         PlanOutline {
             revision: None,

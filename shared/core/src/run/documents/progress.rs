@@ -78,7 +78,7 @@ impl Progress {
     /// Describes the steps of a schedule. `planned` says what they are to do, and `running` when those that
     /// run have started, both by the ids of the steps. `ended` are the steps that have succeeded and those that have
     /// failed.
-    pub fn of(
+    pub fn from_schedule(
         execution: &str,
         schedule: &Schedule,
         planned: &BTreeMap<ResourceAddress, PlannedStep>,
@@ -159,6 +159,9 @@ mod tests {
             }],
             "waiting": [{"logicalId": "Queue", "waitsFor": []}, {"logicalId": "Api", "waitsFor": ["Db"]}],
         });
-        assert_eq!(json!(Progress::of("arn:e", &schedule, &planned, &running, &[], &[])), expected);
+        assert_eq!(
+            json!(Progress::from_schedule("arn:e", &schedule, &planned, &running, &[], &[])),
+            expected
+        );
     }
 }

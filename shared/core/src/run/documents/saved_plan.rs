@@ -155,7 +155,7 @@ impl SavedPlan {
 }
 
 pub(crate) fn id_of(body: &[u8]) -> String {
-    Digest::of(body).to_string().chars().take(PLAN_ID_LENGTH).collect()
+    Digest::compute(body).to_string().chars().take(PLAN_ID_LENGTH).collect()
 }
 
 pub(crate) fn outdated(why: &str) -> Error {
@@ -187,7 +187,7 @@ pub(super) fn digest(mut value: Value) -> Digest {
     if let Some(items) = value.as_array_mut() {
         items.sort_by_cached_key(Value::to_string);
     }
-    Digest::of(value.to_string().as_bytes())
+    Digest::compute(value.to_string().as_bytes())
 }
 
 /// Returns the digest of a stack's records. It has to be taken before any resource is moved.

@@ -266,7 +266,7 @@ fn p33_resources_stay_in_their_stage_and_the_nearest_match_wins() {
     );
 
     let mut follower = stack("Other", &old, &none);
-    follower.stack.inputs.config.repeated_revision = Some(crate::digest::Digest::of(b""));
+    follower.stack.inputs.config.repeated_revision = Some(crate::digest::Digest::compute(b""));
     assert_eq!(outcome(&mut [follower, stack("Api", &none, &new)], json!("auto")), "");
 }
 

@@ -42,7 +42,7 @@ struct ApprovedChanges {
 
 impl Bound {
     /// Returns the bound that follows from a plan which has passed the guards.
-    pub(super) fn of(guards: &Guards, plan: &Plan) -> Option<Self> {
+    pub(super) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
         if !binds_removals && !guards.guards_data(&plan.key) && !plan.steps().any(breaks_protection) {
@@ -126,7 +126,7 @@ pub struct ReviewedPermissions {
 
 impl ReviewedPermissions {
     /// Returns the permissions of a plan which has passed the guards, if wider ones need an approval.
-    pub(super) fn of(guards: &Guards, stack: &StackPlan) -> Option<Self> {
+    pub(super) fn from_plan(guards: &Guards, stack: &StackPlan) -> Option<Self> {
         let plan = stack.plan();
         if guards.approval != Approval::Broadening {
             return None;
@@ -150,9 +150,9 @@ impl ReviewedPermissions {
 fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
     let entries =
         permission_changes::widened(plan, &permission_changes::denying(record).collect(), &BTreeMap::new());
-    entries
-        .into_iter()
-        .map(|right| (right.id.as_str().into(), Digest::of(serde_json::json!(right).to_string().as_bytes())))
+    entries.into_iter().map(|right| {
+        (right.id.as_str().into(), Digest::compute(serde_json::json!(right).to_string().as_bytes()))
+    })
 }
 
 fn exceeded(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {

@@ -105,7 +105,7 @@ impl RunPlan<'_> {
         for user in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
             for owner in self.stacks.iter().filter(|stack| stack.key() != user.key()) {
                 let deletes = owner.plan().steps().filter(|step| deletes_for_certain(step));
-                let removed = RemovedResources::of_steps(deletes, owner.record());
+                let removed = RemovedResources::from_steps(deletes, owner.record());
                 let Some((export, id)) = user.retired_user_of(&removed) else { continue };
                 let message = format!(
                     "{} cannot delete a resource that `{id}` of {} refers to. `{id}` has left the app, but stays while \

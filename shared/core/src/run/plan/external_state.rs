@@ -169,7 +169,7 @@ impl StackPlan {
         let imports = &self.plan().imports;
         let values = imports.exports.values().chain(imports.outputs.values());
         let mut producers: BTreeSet<_> = values.map(|value| lock_of(&value.producer)).collect();
-        for reads in self.records().into_iter().filter_map(|(_, record)| Reads::of(record).ok()) {
+        for reads in self.records().into_iter().filter_map(|(_, record)| Reads::from_record(record).ok()) {
             let edges =
                 Edge::from_reads(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);
             producers.extend(edges.map(|edge| edge.producer));

@@ -48,7 +48,7 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
             user == ResourceAddress::detached().as_str() || leftovers.contains(&path.join(user))
         };
 
-        for value in holds::of(record).into_values().flatten() {
+        for value in holds::on_record(record).into_values().flatten() {
             if value.users.is_none_or(|users| users.iter().any(is_leftover)) {
                 held.extend(value.resources.into_keys());
             }

@@ -242,7 +242,7 @@ impl StackPlan {
         for (path, record) in self.records() {
             edges.extend(Edge::from_reads(
                 &path.record_key(self.key()),
-                &Reads::of(record).unwrap_or_default(),
+                &Reads::from_record(record).unwrap_or_default(),
             ));
         }
         for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {

@@ -63,8 +63,11 @@ impl StackPlan {
 
 impl RunPlan<'_> {
     pub(super) fn refusals_of_owners(&self, external: &ExternalState<'_>) -> Vec<Error> {
-        let mut errors: Vec<Error> =
-            external.in_cloudformation.iter().map(|(key, stack)| of_cloudformation(key, stack)).collect();
+        let mut errors: Vec<Error> = external
+            .in_cloudformation
+            .iter()
+            .map(|(key, stack)| owned_by_cloudformation_error(key, stack))
+            .collect();
         errors.extend(self.stacks.iter().filter_map(new_owner_of_dependency));
         if self.config.action() == Action::Expire {
             errors.extend(self.stacks.iter().flat_map(imported_resources));
@@ -104,7 +107,7 @@ impl RunPlan<'_> {
     }
 }
 
-fn of_cloudformation(key: &RecordKey, shared: &SharedWithCloudFormation) -> Error {
+fn owned_by_cloudformation_error(key: &RecordKey, shared: &SharedWithCloudFormation) -> Error {
     let SharedWithCloudFormation { physical_id, owner } = shared;
     let name = &key.stack;
 

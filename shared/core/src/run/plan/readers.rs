@@ -84,7 +84,7 @@ impl StackPlan {
 
     /// Returns the resources that the plan deletes, or may delete.
     pub(super) fn removed(&self) -> RemovedResources {
-        RemovedResources::of_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
+        RemovedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
     }
 
     /// Whether the plan may delete a resource that outputs of its former stacks have named.
@@ -250,7 +250,7 @@ impl RunPlan<'_> {
         stack: &StackPlan,
         external: &ExternalState<'_>,
     ) -> Vec<view::Reader> {
-        let mut readers = readers::of(stack.key(), &external.records);
+        let mut readers = readers::for_producer(stack.key(), &external.records);
         readers.retain(|reader| !self.has(reader.key));
         let mut affected = self.readers_in_run(stack);
         affected.extend(self.importers_behind_read(stack, external));
@@ -427,7 +427,8 @@ impl RunPlan<'_> {
 
 /// Returns a warning that names the stacks which read from a destroyed one. `all` are the stacks that go together.
 pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract<'_>]) -> Option<String> {
-    let readers = readers::of(key, records).into_iter().filter(|reader| !all.contains(&lock_of(reader.key)));
+    let readers =
+        readers::for_producer(key, records).into_iter().filter(|reader| !all.contains(&lock_of(reader.key)));
     let names: BTreeSet<String> = readers.map(|reader| reader.key.to_string()).collect();
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| {

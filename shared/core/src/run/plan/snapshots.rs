@@ -76,7 +76,7 @@ impl RunPlan<'_> {
                 [state.properties(), &step.desired].map(|properties| Value::from(properties.to_string()));
             for stack in &deleting {
                 let steps = stack.plan().steps().filter(|step| deletes_for_certain(step));
-                let removed = RemovedResources::of_steps(steps, stack.record());
+                let removed = RemovedResources::from_steps(steps, stack.record());
                 let lost =
                     removed.found_in(&before).find(|id| removed.found_in(&after).all(|kept| kept != *id));
                 stranded.extend(lost.map(|id| StrandedSnapshot {

@@ -122,7 +122,7 @@ impl Deployment {
     pub(super) fn former_producers(&self) -> BTreeSet<RecordKey> {
         let mut ending = Reads::default();
         for (_, record) in self.stack.records() {
-            let reads = Reads::of(record).unwrap_or_default();
+            let reads = Reads::from_record(record).unwrap_or_default();
             ending.imports.extend(reads.imports);
             ending.output_reads.extend(reads.output_reads);
         }

@@ -253,7 +253,7 @@ fn one_verdict_has_all_refusals() {
     let old = stack_with("Old", protected, &json!({"Resources": {}}), Lookups::default());
     let plan = plan(&config, vec![api, with_reason(old, StackReason::Leaving)]);
     let owner = record("Net", &json!({}), json!({"outputs": {"X": "y"}, "exportNames": ["X"]}));
-    let stored = [(key("Net"), RecordReferences::of(&owner))];
+    let stored = [(key("Net"), RecordReferences::from_record(&owner))];
     let verdict = judge(
         &plan,
         &ExternalState { alarm: Some(Ok(AlarmProblem::Alarm("errors".into()))), ..among(&stored) },

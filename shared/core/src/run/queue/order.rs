@@ -143,7 +143,7 @@ impl Uses {
     }
 
     /// Returns the stacks of the run that use this one, and its rank.
-    pub fn of(&self, key: &RecordKey) -> (Vec<&RecordKey>, usize) {
+    pub fn users_and_rank(&self, key: &RecordKey) -> (Vec<&RecordKey>, usize) {
         let Ok(at) = self.stacks.binary_search(key) else { return (Vec::new(), 0) };
         (self.named(&self.users[at]), self.ranks[at])
     }
@@ -229,7 +229,9 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
     let mut held = Pairs::new();
     let mut exported = Pairs::new();
     for &(at, record) in records {
-        for (pairs, values) in [(&mut held, holds::of(record)), (&mut exported, record.origins().clone())] {
+        for (pairs, values) in
+            [(&mut held, holds::on_record(record)), (&mut exported, record.origins().clone())]
+        {
             let resources = values.into_values().flatten().flat_map(|held| held.resources);
             let of_resources = resources.filter_map(|(resource, _)| owners.get(&(region(at), resource)));
             pairs.extend(of_resources.map(|owner| (at, *owner)));
@@ -251,7 +253,7 @@ fn readers_of_moved_resources(records: &[(usize, &Record)]) -> Pairs {
             continue;
         }
         for &(reader, record) in records {
-            let Ok(reads) = Reads::of(record) else { continue };
+            let Ok(reads) = Reads::from_record(record) else { continue };
             if reads.output_reads.iter().any(|read| values.iter().any(|held| reads.may_have(read, held))) {
                 pairs.insert((reader, owner));
             }
@@ -337,13 +339,13 @@ mod tests {
             let told: Vec<String> = stacks
                 .split(' ')
                 .map(|stack| {
-                    let (users, rank) = run.of(&key(stack));
+                    let (users, rank) = run.users_and_rank(&key(stack));
                     format!("{stack}:{rank}[{}]", names(&users))
                 })
                 .collect();
             assert_eq!(told.join(" "), expected, "{stacks} {records}");
         }
-        assert_eq!(uses("A", "", RunOperation::Deploy).of(&key("Other")), (vec![], 0));
+        assert_eq!(uses("A", "", RunOperation::Deploy).users_and_rank(&key("Other")), (vec![], 0));
     }
 
     #[test]
@@ -387,7 +389,7 @@ mod tests {
         let own = record("A", reads);
         let stacks = [abroad.clone(), key("A")];
         let uses = Uses::on_record(stacks, [(&key("A"), &own)], RunOperation::Destroy);
-        assert_eq!(uses.of(&abroad), (vec![&key("A")], 1));
+        assert_eq!(uses.users_and_rank(&abroad), (vec![&key("A")], 1));
         assert_eq!(id(&abroad), "A/eu-west-1");
     }
 
@@ -397,7 +399,7 @@ mod tests {
         let edges: Vec<String> =
             (100..200).flat_map(|at| (100..at).map(move |of| format!("S{at}>S{of}"))).collect();
         let uses = uses(&stacks.join(" "), &edges.join(" "), RunOperation::Destroy);
-        assert_eq!(uses.of(&key("S100")).1, 99);
+        assert_eq!(uses.users_and_rank(&key("S100")).1, 99);
         assert!(uses.levels().iter().all(|level| level.len() == 1 && level[0].1.len() <= 1));
     }
 
@@ -410,7 +412,7 @@ mod tests {
             (key("Jobs"), consumer("Jobs", &[("Y", "B")])),
         ];
         let extracts: Vec<_> =
-            records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+            records.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
         let of = |stacks: &[&str]| -> BTreeMap<RecordKey, Scan> {
             let scan = |stack: &&str| {
                 let all = extracts.iter().map(|(key, record)| (*key, Ok(record)));

@@ -47,7 +47,7 @@ pub fn restorations(
     // Resources move only within a region, so each region is traced by itself.
     for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
         let here = stacks.iter().filter(|(key, _)| key.region == *region);
-        let past = Past::of(region, here.clone().map(|(key, stack)| (&key.stack, stack)).collect());
+        let past = Past::from_stacks(region, here.clone().map(|(key, stack)| (&key.stack, stack)).collect());
         let has_moves = past.has_moves();
         for (key, stack) in here {
             let resources = past.resources(&key.stack, stack);
@@ -136,7 +136,7 @@ fn place(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
 }
 
 impl<'p> Past<'p> {
-    fn of(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p Returning>) -> Self {
+    fn from_stacks(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p Returning>) -> Self {
         let mut entries = Vec::new();
         let mut owned = BTreeSet::new();
         for (name, stack) in &stacks {

@@ -81,7 +81,7 @@ pub struct NamedStacks {
 }
 
 impl NamedStacks {
-    pub fn of(input: &DeployInput) -> Self {
+    pub fn from_input(input: &DeployInput) -> Self {
         Self { patterns: input.stacks.clone(), region: input.region.clone() }
     }
 
@@ -126,13 +126,13 @@ pub struct LastDeploy {
 }
 
 impl LastDeploy {
-    pub fn of(input: &DeployInput) -> Self {
+    pub fn from_input(input: &DeployInput) -> Self {
         let deployer = match &input.app_name {
             _ if !input.stacks.is_empty() => Deployer::Anybody,
             Some(name) => Deployer::App(name.clone()),
             None => Deployer::Caller(input.claims.started_by.clone()),
         };
-        Self { deployer, stacks: NamedStacks::of(input) }
+        Self { deployer, stacks: NamedStacks::from_input(input) }
     }
 
     /// Returns the last deploy with its earlier attempts.

@@ -29,7 +29,7 @@ fn entry_key(at: i64, kind: RunKind, before: Before) -> EntryKey {
 }
 
 fn revision() -> Before {
-    Before::Revision(crate::digest::Digest::of(b"revision"))
+    Before::Revision(crate::digest::Digest::compute(b"revision"))
 }
 
 /// The runs of an account, all by the same caller.
@@ -135,7 +135,7 @@ impl LogReader for Account {
     }
 
     async fn read_entry(&self, _: &RecordKey, _: &EntryKey) -> Result<StoredEntry> {
-        Ok(serde_json::from_value(json!({ "revision": crate::digest::Digest::of(b"next") })).unwrap())
+        Ok(serde_json::from_value(json!({ "revision": crate::digest::Digest::compute(b"next") })).unwrap())
     }
 
     async fn read_record(&self, _: &RecordKey) -> Result<Option<Vec<u8>>> {

@@ -46,7 +46,7 @@ impl Case {
         let source = self.source(&input, &account);
 
         let references: Vec<_> =
-            self.deployed.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+            self.deployed.iter().map(|(key, record)| (key, RecordReferences::from_record(record))).collect();
         let mut deployed = DeployedStacks::default();
         if source.needs_references() {
             deployed.references = references.iter().map(|(key, references)| (*key, Ok(references))).collect();

@@ -112,8 +112,10 @@ impl RollbackReport {
 
     /// Returns the run that reports on a deploy.
     pub fn run_of(deploy: &Run) -> Run {
-        let name: String =
-            format!("{}{}", Self::PREFIX, Digest::of(deploy.execution.as_bytes())).chars().take(30).collect();
+        let name: String = format!("{}{}", Self::PREFIX, Digest::compute(deploy.execution.as_bytes()))
+            .chars()
+            .take(30)
+            .collect();
         let machine = deploy.execution.rsplit_once(':').map_or("", |(machine, _)| machine);
         Run::new(format!("{machine}:{name}"), name, deploy.operation)
     }

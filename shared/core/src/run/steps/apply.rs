@@ -243,10 +243,10 @@ mod tests {
 
     #[test]
     fn slices_number_what_they_did() {
-        let mut stack = StackRef::from(&key("P")).with_document("plan.json", Digest::of(b""));
+        let mut stack = StackRef::from(&key("P")).with_document("plan.json", Digest::compute(b""));
         assert_eq!(Done::count(&stack), 0);
         for number in 0..11 {
-            stack = stack.with_document(&Done::name(number), Digest::of(b""));
+            stack = stack.with_document(&Done::name(number), Digest::compute(b""));
         }
         assert_eq!((Done::count(&stack), Done::name(11).as_str()), (11, "done/11.json"));
         let step = DoneStep {

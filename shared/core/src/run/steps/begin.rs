@@ -82,7 +82,7 @@ impl Begun {
             revision: records.revision(),
             reads: records
                 .own()
-                .filter_map(|(path, record)| Some((path.to_owned(), Reads::of(record).ok()?)))
+                .filter_map(|(path, record)| Some((path.to_owned(), Reads::from_record(record).ok()?)))
                 .collect(),
         }
     }

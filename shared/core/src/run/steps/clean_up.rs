@@ -36,7 +36,7 @@ pub fn withdrawal_of_held(key: &RecordKey, held: &[ExportName]) -> StackIntent {
 
 /// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
 pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
-    let removed = RemovedResources::of_steps([step], record);
+    let removed = RemovedResources::from_steps([step], record);
     withdrawal(key, &step.exports, &Why::Names(step.address.clone()), removed)
 }
 
@@ -61,7 +61,7 @@ fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> Remove
     let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_waiting(step));
     let replaced = plan.applies.iter().filter(is_waiting).filter(|step| !plan.spared_leftovers.is_held(step));
     let steps = replaced.chain(deletes);
-    RemovedResources::of_steps(steps.filter(|step| counts(step)), record)
+    RemovedResources::from_steps(steps.filter(|step| counts(step)), record)
 }
 
 fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, removed: RemovedResources) -> StackIntent {

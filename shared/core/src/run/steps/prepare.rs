@@ -148,7 +148,7 @@ impl Prepared {
             .collect()
     }
 
-    pub fn of(&self, key: &RecordKey) -> PreparedStack {
+    pub fn for_stack(&self, key: &RecordKey) -> PreparedStack {
         self.stacks.get(&order::id(key)).cloned().unwrap_or_default()
     }
 }
@@ -210,8 +210,8 @@ mod tests {
             json!([{"stack": "P", "region": "us-east-1", "export": "X"}])
         );
         assert_eq!(serde_json::from_value::<Prepared>(json!(prepared)).unwrap(), prepared);
-        assert_eq!((prepared.dropped(), prepared.of(&key("P"))), (dropped, held));
-        assert_eq!(prepared.of(&key("Other")), PreparedStack::default());
+        assert_eq!((prepared.dropped(), prepared.for_stack(&key("P"))), (dropped, held));
+        assert_eq!(prepared.for_stack(&key("Other")), PreparedStack::default());
     }
 
     #[test]
@@ -220,7 +220,7 @@ mod tests {
             (key("In"), consumer("In", &[("Gone", "P"), ("New", "P")])),
             (key("Out"), consumer("Out", &[("Other", "P")])),
         ];
-        let extracts = records.each_ref().map(|(key, record)| (key, RecordReferences::of(record)));
+        let extracts = records.each_ref().map(|(key, record)| (key, RecordReferences::from_record(record)));
         let found =
             scan::consumers(&key("P"), None, extracts.iter().map(|(key, extract)| (*key, Ok(extract))))
                 .unwrap();

@@ -126,7 +126,7 @@ impl Evaluation {
             };
 
             let reads = tree.reads(path, ValueSources::nothing())?;
-            let mut reads = plan.imports.of(&reads, &stack.pseudo.account);
+            let mut reads = plan.imports.reads_to_record(&reads, &stack.pseudo.account);
 
             // Only the record of the root has the settings of the stack, and its place in the order of the app.
             if path.is_root() {

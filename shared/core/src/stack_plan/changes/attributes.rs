@@ -72,8 +72,8 @@ impl Update {
     }
 
     /// Returns how likely a value is to change that every update renews, such as a version.
-    pub(crate) fn of_any_change(&self) -> ChangeLikelihood {
-        if self.changed.is_empty() { self.of_inputs() } else { ChangeLikelihood::OnUpdate }
+    pub(crate) fn renewal_likelihood(&self) -> ChangeLikelihood {
+        if self.changed.is_empty() { self.input_likelihood() } else { ChangeLikelihood::OnUpdate }
     }
 
     /// Predicts what `Fn::GetAtt` returns for an attribute after the update.
@@ -87,13 +87,17 @@ impl Update {
         if is_table_stream(type_name, name) {
             let keeps_stream =
                 value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
-            return Outlook::MayChange(if keeps_stream { self.of_inputs() } else { self.of_any_change() });
+            return Outlook::MayChange(if keeps_stream {
+                self.input_likelihood()
+            } else {
+                self.renewal_likelihood()
+            });
         }
 
         let is_version = facts(type_name).attributes.versions.contains(&name);
         let is_changing_arn = self.changes_arn && text.starts_with("arn:");
         if schema::is_custom(type_name) || is_version || is_changing_arn {
-            return Outlook::MayChange(self.of_any_change());
+            return Outlook::MayChange(self.renewal_likelihood());
         }
 
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
@@ -110,7 +114,7 @@ impl Update {
         if is_locator(name) && !self.changes_source_of(name, &text, before) {
             return Outlook::MayChange(ChangeLikelihood::Unexpected);
         }
-        Outlook::MayChange(self.of_any_change())
+        Outlook::MayChange(self.renewal_likelihood())
     }
 
     /// Predicts an attribute that has the name and the value of a property.
@@ -121,7 +125,9 @@ impl Update {
         }
 
         match self.desired.get(name) {
-            Some(desired) if is_plain(desired) => Outlook::Becomes(Node::literal(desired), self.of_inputs()),
+            Some(desired) if is_plain(desired) => {
+                Outlook::Becomes(Node::literal(desired), self.input_likelihood())
+            }
             _ => Outlook::MayChange(ChangeLikelihood::OnUpdate),
         }
     }
@@ -142,7 +148,7 @@ impl Update {
     }
 
     /// Returns how likely the values are to change that the resource gets from others.
-    fn of_inputs(&self) -> ChangeLikelihood {
+    fn input_likelihood(&self) -> ChangeLikelihood {
         self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
     }
 }

@@ -48,7 +48,7 @@ pub(crate) struct Pins<'p> {
 
 impl Pins<'_> {
     /// Returns why a snapshot is pinned, if it is. `steps` are those that have yet to change the record.
-    pub fn of(self, address: &ResourceAddress, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
+    pub fn pin_for(self, address: &ResourceAddress, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
         if has_hashed_id(address, state.type_name()) {
             return None;
         }

@@ -203,7 +203,7 @@ impl<'c> Capture<'c> {
             .map(|(_, state)| self.captured(state.properties().clone()).to_string())
             .collect();
         texts.sort();
-        (!texts.is_empty()).then(|| Digest::of(texts.concat().as_bytes()).to_string())
+        (!texts.is_empty()).then(|| Digest::compute(texts.concat().as_bytes()).to_string())
     }
 
     /// Returns the digest of what the snapshot of a resource state shows. If it does not say that, it is taken to show its sources as
@@ -227,7 +227,7 @@ impl<'c> Capture<'c> {
         let step = steps.iter().find(|step| step.id == id);
         let properties = step.map_or(subject.properties(), |step| &step.desired);
         let code = self.captured(properties.clone())[property].to_string();
-        Some(Digest::of(code.as_bytes()).to_string())
+        Some(Digest::compute(code.as_bytes()).to_string())
     }
 
     /// Compares the code that the snapshot of a resource state has captured with that of its subject after some steps.
@@ -382,6 +382,6 @@ impl<'c> Capture<'c> {
 
         let before = self.captured(state.properties().clone());
         let after = self.captured(step.desired.clone());
-        !ValueType::of_resource(&step.type_name).is_same(&before, &after)
+        !ValueType::for_resource(&step.type_name).is_same(&before, &after)
     }
 }

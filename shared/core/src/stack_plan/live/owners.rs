@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::compare::{Difference, changed_properties, deployed};
-use super::resource::{Resource, of_state};
+use super::resource::{Resource, readable_resources};
 use super::same::is_same_scalar;
 use crate::name::ResourceType;
 use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
@@ -17,7 +17,7 @@ use crate::value::MASK;
 pub fn listed_in(record: &Record) -> Vec<Resource> {
     let resources = record.resource_states().flat_map(|(id, state)| {
         // AWS lists some that cannot be read themselves.
-        of_state(id, state).unwrap_or_else(|_| {
+        readable_resources(id, state).unwrap_or_else(|_| {
             vec![Resource {
                 address: id.to_owned(),
                 part: String::new(),
@@ -113,7 +113,8 @@ pub(crate) fn removes_accepted_items(step: &Step) -> bool {
 /// Lets a step keep the items that were added by hand, and that one of `all` resources stands for by now.
 pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
     let Some(state) = &mut step.before else { return };
-    let Some(mut resource) = of_state(&step.address, state).ok().and_then(|parts| parts.into_iter().next())
+    let Some(mut resource) =
+        readable_resources(&step.address, state).ok().and_then(|parts| parts.into_iter().next())
     else {
         return;
     };

@@ -73,7 +73,10 @@ impl Resource {
 /// # Errors
 /// Says in words why the resource cannot be compared. The reason is empty for a nested stack, whose resources have
 /// resource states of their own.
-pub fn of_state(address: &ResourceAddress, state: &ResourceState) -> Result<Vec<Resource>, &'static str> {
+pub fn readable_resources(
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> Result<Vec<Resource>, &'static str> {
     let type_name = state.type_name();
     if type_name == NESTED {
         return Err("");
@@ -136,7 +139,7 @@ mod tests {
         let read = |type_name: &str, properties: Value| {
             let mut state = ResourceState::new(type_name, "id");
             state.set_properties(properties);
-            let resources = of_state(&"R".into(), &state)?;
+            let resources = readable_resources(&"R".into(), &state)?;
             Ok(resources
                 .iter()
                 .map(|resource| format!("{} {} {}", resource.name(), resource.type_name, resource.identifier))
@@ -153,12 +156,12 @@ mod tests {
         let mut group = ResourceState::new("AWS::AutoScaling::AutoScalingGroup", "group");
         group.set_properties(json!({"MinSize": 1, "UpdatePolicy": {}}));
         group.set_stack("cdkd-resource-Web-Group");
-        let [group] = of_state(&"R".into(), &group).unwrap().try_into().unwrap();
+        let [group] = readable_resources(&"R".into(), &group).unwrap().try_into().unwrap();
         assert_eq!((group.identifier.as_str(), group.deployed), ("group", json!({"MinSize": 1})));
         let mut queue = ResourceState::new("AWS::SQS::Queue", "q");
         queue.set_properties(json!({"DelaySeconds": 1, "VisibilityTimeout": 30}));
         queue.add_changed_by_hand(["VisibilityTimeout"]);
-        let [queue] = of_state(&"Q".into(), &queue).unwrap().try_into().unwrap();
+        let [queue] = readable_resources(&"Q".into(), &queue).unwrap().try_into().unwrap();
         let earlier = json!({"DelaySeconds": 5, "VisibilityTimeout": 60});
         assert_eq!(*queue.expected(Some(&earlier)), json!({"DelaySeconds": 1, "VisibilityTimeout": 60}));
         assert_eq!(*queue.expected(None), json!({"DelaySeconds": 1}));

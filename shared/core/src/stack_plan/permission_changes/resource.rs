@@ -86,7 +86,7 @@ pub(super) struct Widening<'v> {
 }
 
 impl Widening<'_> {
-    fn of(change: RightChange, what: &Value) -> Self {
+    fn new(change: RightChange, what: &Value) -> Self {
         Self { change, what: what.clone(), part: None, holders: Vec::new() }
     }
 
@@ -132,13 +132,13 @@ impl<'v> Models<'v> {
 
     pub fn widenings(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
         let Others { denying, roles, .. } = others;
-        let mut found = self.of_statements(others);
+        let mut found = self.widened_statements(others);
         if !self.after.is_null() {
-            found.extend(self.of_identity(denying));
-            found.extend(self.of_roles(roles));
-            found.extend(self.of_grants());
-            found.extend(self.of_settings());
-            found.extend(self.of_type());
+            found.extend(self.widened_identity(denying));
+            found.extend(self.newly_used_roles(roles));
+            found.extend(self.widened_grants());
+            found.extend(self.widened_settings());
+            found.extend(self.widened_by_type());
         }
         found
     }
@@ -172,7 +172,7 @@ impl<'v> Models<'v> {
     }
 
     /// Finds the `Allow` statements that a holder gains, and the `Deny` statements that it loses.
-    pub fn of_statements(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
+    pub fn widened_statements(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
         let old_holders = self.holders(self.before);
         let new_holders = self.holders(self.after);
         let mut surviving = old_holders.clone();
@@ -208,7 +208,7 @@ impl<'v> Models<'v> {
             }
 
             if new.statements.is_empty() && self.gains_unreadable_policy(property) {
-                found.push(Widening::of(RightChange::Grant, &json!({ property: self.after[property] })));
+                found.push(Widening::new(RightChange::Grant, &json!({ property: self.after[property] })));
             }
         }
         found
@@ -219,12 +219,12 @@ impl<'v> Models<'v> {
     }
 
     /// Compares the managed policies and the permissions boundary of an identity.
-    fn of_identity(&self, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+    fn widened_identity(&self, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
         let mut found = Vec::new();
 
         for property in ATTACHMENTS {
             for policy in self.added(property) {
-                found.push(Widening::of(RightChange::Attach, policy));
+                found.push(Widening::new(RightChange::Attach, policy));
             }
             found.extend(self.detached_denials(property, denying));
         }
@@ -235,7 +235,7 @@ impl<'v> Models<'v> {
         }
 
         for boundary in self.removed("PermissionsBoundary") {
-            found.push(Widening::of(RightChange::Unbind, boundary));
+            found.push(Widening::new(RightChange::Unbind, boundary));
         }
         found
     }
@@ -246,14 +246,14 @@ impl<'v> Models<'v> {
         for detached in self.removed(property) {
             let is_known_to_deny = detached.as_str().is_some_and(|id| denying.contains(id));
             if is_known_to_deny || detached.to_string().contains("Deny") {
-                found.push(Widening::of(RightChange::Detach, detached));
+                found.push(Widening::new(RightChange::Detach, detached));
             }
         }
         found
     }
 
     /// Finds the roles that a resource begins to use. What a new role may do is shown with that role.
-    fn of_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
+    fn newly_used_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
         let mut found = Vec::new();
         for property in properties(self.after, self.after) {
             if !self.is_role_property(property) {
@@ -266,7 +266,7 @@ impl<'v> Models<'v> {
                     _ => false,
                 };
                 if !is_new {
-                    found.push(Widening::of(RightChange::UseRole, role));
+                    found.push(Widening::new(RightChange::UseRole, role));
                 }
             }
         }
@@ -283,17 +283,17 @@ impl<'v> Models<'v> {
     }
 
     /// Compares the properties that give permissions without a policy document.
-    fn of_grants(&self) -> Vec<Widening<'v>> {
+    fn widened_grants(&self) -> Vec<Widening<'v>> {
         let Some(granting) = granting_properties(self.type_name) else { return Vec::new() };
         if granting.is_empty() {
-            return Vec::from_iter(self.of_whole_resource());
+            return Vec::from_iter(self.widened_whole_resource());
         }
 
         let mut found = Vec::new();
         for name in granting {
             for item in self.added(name) {
                 if item != "Private" {
-                    found.push(Widening::of(RightChange::Grant, &json!({ *name: item })));
+                    found.push(Widening::new(RightChange::Grant, &json!({ *name: item })));
                 }
             }
         }
@@ -301,7 +301,7 @@ impl<'v> Models<'v> {
     }
 
     /// Compares a resource whose properties together describe one permission.
-    fn of_whole_resource(&self) -> Option<Widening<'v>> {
+    fn widened_whole_resource(&self) -> Option<Widening<'v>> {
         let mut names = properties(self.before, self.after);
         names.retain(|name| !LABELS.contains(name));
 
@@ -317,11 +317,11 @@ impl<'v> Models<'v> {
                 permission.insert(name.to_owned(), value.clone());
             }
         }
-        Some(Widening::of(RightChange::Grant, &permission.into()))
+        Some(Widening::new(RightChange::Grant, &permission.into()))
     }
 
     /// Finds the settings that open an existing resource to the public.
-    fn of_settings(&self) -> Vec<Widening<'v>> {
+    fn widened_settings(&self) -> Vec<Widening<'v>> {
         if self.before.is_null() {
             return Vec::new();
         }
@@ -340,14 +340,14 @@ impl<'v> Models<'v> {
 
             if will_be_open && !was_open {
                 let name = pointer.rsplit('/').next().unwrap_or(pointer);
-                found.push(Widening::of(RightChange::Grant, &json!({ name: open_value })));
+                found.push(Widening::new(RightChange::Grant, &json!({ name: open_value })));
             }
         }
         found
     }
 
     /// Compares the rules of security groups, and the resources that stand for a statement.
-    fn of_type(&self) -> Vec<Widening<'v>> {
+    fn widened_by_type(&self) -> Vec<Widening<'v>> {
         let Self { before, after, .. } = *self;
         match facts(self.type_name).plan.grant {
             Some(Grant::Rules) => {
@@ -362,7 +362,7 @@ impl<'v> Models<'v> {
             Some(Grant::Ingress) => added_rules(RightChange::LetIn, before, after),
             Some(Grant::Egress) => added_rules(RightChange::LetOut, before, after),
             Some(Grant::Statement(statement)) if !strictly_equal(before, after) => {
-                vec![Widening::of(RightChange::Allow, &statement(after))]
+                vec![Widening::new(RightChange::Allow, &statement(after))]
             }
             _ => Vec::new(),
         }
@@ -401,7 +401,7 @@ fn added_rules<'v>(change: RightChange, before: &Value, after: &Value) -> Vec<Wi
         let new = without_description(rule);
         let existed = old_rules.iter().any(|old| strictly_equal(old, &new));
         if !existed && !matches_no_traffic(rule) {
-            found.push(Widening::of(change, rule));
+            found.push(Widening::new(change, rule));
         }
     }
     found

@@ -187,7 +187,7 @@ proptest! {
     #[test]
     fn a_policy_shows_each_permission_that_somebody_gains((before, old) in any_policy(), (after, new) in any_policy()) {
         let models = Models { type_name: &"AWS::IAM::Policy".into(), before: &before, after: &after };
-        let shown: Vec<Right> = models.of_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|widening| widening.right(&"P".into())).collect();
+        let shown: Vec<Right> = models.widened_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|widening| widening.right(&"P".into())).collect();
         prop_assert_eq!(shown.is_empty(), new.is_subset(&old));
         for triple in new.difference(&old) {
             let names_it = |right: &Right| {

@@ -63,7 +63,7 @@ impl SparedLeftovers {
     }
 
     /// Spares the leftovers that are older than what a rollback undoes, and the deletes that wait for them.
-    pub fn of_rollback(deletes: &[Step], restoration: &Restoration) -> Self {
+    pub fn for_rollback(deletes: &[Step], restoration: &Restoration) -> Self {
         let older = with_waiting(deletes, |_, state| restoration.is_older_leftover(state));
         let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
         Self { postponed: steps.map(key_of).collect(), ..Self::default() }
@@ -201,7 +201,7 @@ impl Plan {
     /// resource to use, and the create cannot succeed while it exists.
     fn needs_name_of_remnant(&self, delete: &Step) -> bool {
         let Some(left) = &delete.before else { return false };
-        if delete.id == delete.address || Remnant::of(left).is_none() || is_custom(left.type_name()) {
+        if delete.id == delete.address || Remnant::from_state(left).is_none() || is_custom(left.type_name()) {
             return false;
         }
 
@@ -300,7 +300,7 @@ pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &Resour
     let release = format!("to leave it in AWS, run {}", release_command(key, state));
 
     // The delete for a failed create would probably hit what the corrected one has made.
-    if is_custom(state.type_name()) && Remnant::of(state).is_some() {
+    if is_custom(state.type_name()) && Remnant::from_state(state).is_some() {
         return release;
     }
     format!("{release}; to try its delete again, deploy with `--allow-data-loss {}.{address}`", key.stack)

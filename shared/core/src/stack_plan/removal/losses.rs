@@ -68,7 +68,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
 
     // The app has never written to a resource that a failed create has left.
     let is_pending_delete = step.id != step.address;
-    if is_pending_delete && Remnant::of(state).is_some() {
+    if is_pending_delete && Remnant::from_state(state).is_some() {
         return false;
     }
 

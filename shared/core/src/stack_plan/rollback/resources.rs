@@ -150,7 +150,7 @@ impl Restoration {
             return None;
         }
         let is_it = |(_, state): &(&ResourceAddress, &ResourceState)| {
-            self.has(address, state) && Remnant::of(state).is_none()
+            self.has(address, state) && Remnant::from_state(state).is_none()
         };
         if let Some((place, state)) = record.pending_resources().find(is_it) {
             return Some(Earlier::Pending(place, state));
@@ -163,7 +163,9 @@ impl Restoration {
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
     pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
         let type_name = state.type_name();
-        if type_name == NESTED || snapshot(type_name).is_some() || is_pending && Remnant::of(state).is_some()
+        if type_name == NESTED
+            || snapshot(type_name).is_some()
+            || is_pending && Remnant::from_state(state).is_some()
         {
             return true;
         }

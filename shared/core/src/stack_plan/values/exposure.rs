@@ -69,17 +69,17 @@ fn deletes(step: &Step) -> bool {
 
 impl RemovedResources {
     /// Collects the resources that the steps of a plan for this record are certain to delete.
-    pub fn of<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        Self::of_steps(steps.into_iter().filter(|step| deletes(step)), record)
+    pub fn from_deletes<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
+        Self::from_steps(steps.into_iter().filter(|step| deletes(step)), record)
     }
 
     /// Collects those of them that other stacks may hold.
     pub fn exposed<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        Self::of(steps.into_iter().filter(|step| step.is_exposed), record)
+        Self::from_deletes(steps.into_iter().filter(|step| step.is_exposed), record)
     }
 
     /// Collects the resources that steps have found, as if these deleted them.
-    pub fn of_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
+    pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         let mut ids = BTreeSet::new();
         let mut removed = Vec::new();
         for step in steps {
@@ -123,7 +123,11 @@ impl RemovedResources {
         let known = before.origins();
         let named = before.importable().into_iter().filter(|(name, value)| {
             doomed
-                .named(value, origins::find(known, ExportName::borrowed(name), value), references.of(name))
+                .named(
+                    value,
+                    origins::find(known, ExportName::borrowed(name), value),
+                    references.named_by(name),
+                )
                 .is_some()
         });
         named.map(|(name, _)| name.into()).collect()

@@ -156,7 +156,7 @@ impl Resources for PlannedResources<'_> {
         let type_name = state.type_name();
         let in_place = match self.updates.borrow().get(address) {
             Some(update) if facts(type_name).attributes.versions.contains(&"Ref") => {
-                Some(update.of_any_change())
+                Some(update.renewal_likelihood())
             }
             // An update may give a policy another name.
             Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),

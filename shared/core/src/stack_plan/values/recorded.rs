@@ -308,7 +308,7 @@ mod tests {
         // A text that only looks like a dynamic reference gets a note.
         let mut state = parameter.clone();
         let node = Node::Map([("Value".to_owned(), Node::text(TOKEN))].into_iter().collect());
-        let (marked, placeholders) = SecretPlaceholders::of(&node).unwrap();
+        let (marked, placeholders) = SecretPlaceholders::substitute(&node).unwrap();
         state.set_marked(&marked, &placeholders);
         assert_eq!((state.properties(), state.lifted()), (&json!({ "Value": TOKEN }), node));
         assert_eq!(attribute(&"P".into(), &state, "Value").unwrap(), Node::text(TOKEN));

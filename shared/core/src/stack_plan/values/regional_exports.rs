@@ -51,7 +51,7 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
     if exports.is_empty() || step.retains() {
         return Ok(());
     }
-    let removed = RemovedResources::of_steps([step], record);
+    let removed = RemovedResources::from_steps([step], record);
     let Some(export) = exports.iter().find(|export| removed.found_in(export.value).next().is_some()) else {
         return Ok(());
     };

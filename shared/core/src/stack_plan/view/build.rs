@@ -249,7 +249,7 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
 }
 
 fn changed_properties(step: &Step, before: &Value) -> Vec<Difference> {
-    let mut found = differences_as(ValueType::of_resource(&step.type_name), before, &step.desired);
+    let mut found = differences_as(ValueType::for_resource(&step.type_name), before, &step.desired);
     // If a secret now comes from another resource, its stored form is still the same. Only `why`
     // names the property.
     for name in &step.why {

@@ -83,7 +83,7 @@ fn generated_parts(value: &str) -> Vec<&str> {
 fn looks_generated(text: &str) -> bool {
     const SHORTEST: usize = 12;
 
-    text.len() >= SHORTEST && FieldKind::of("", text) != FieldKind::Setting
+    text.len() >= SHORTEST && FieldKind::classify("", text) != FieldKind::Setting
 }
 
 fn is_in_properties(state: &ResourceState, text: &str) -> bool {

@@ -113,7 +113,7 @@ impl Imports for UnknownImports {
 }
 
 fn unknown_string(reason: String) -> Node {
-    Node::Text(Text::of_unknown(Reason::Other(reason)))
+    Node::Text(Text::from_unknown(Reason::Other(reason)))
 }
 
 /// Everything that the deploy of a template reads from other stacks, with the places in the template that

@@ -54,7 +54,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
             }
         }
         Node::NoValue => {}
-        Node::Unknown(reason) => builder.push_value(&Text::of_unknown(reason)),
+        Node::Unknown(reason) => builder.push_value(&Text::from_unknown(reason)),
         other => return Err(FUNCTION.error(&format!("joins a list, not {}", kind(&other)), at)),
     }
     Ok(())

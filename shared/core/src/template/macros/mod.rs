@@ -271,7 +271,7 @@ impl Expansion {
     /// of it then.
     pub fn digest(&self, run: &str) -> Digest {
         let run = self.own_macros().next().map(|_| run);
-        Digest::of(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
+        Digest::compute(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
     }
 
     /// Returns the template to deploy. `processed` is that of the change set of the stack with this name and id.

@@ -24,7 +24,7 @@ fn plan(zip: &[u8], stacks: &[&str]) -> Result<()> {
         parameters: StackValues::default(),
     };
     for stack in &open(&ZipBytes::new(zip)?, request)?.stacks {
-        OfflineStack::of(stack)?.plan(&Record::new(&stack.key()))?;
+        OfflineStack::from_selected(stack)?.plan(&Record::new(&stack.key()))?;
     }
     Ok(())
 }
@@ -77,7 +77,7 @@ fn a_template_that_is_none_is_refused() {
         "{\"Resources\": []}",
         "{\"Resources\": {\"P\": {}}}",
     ] {
-        refused(Stack::of_text("NoJson", text), &[], "InvalidTemplate", &["NoJson"]);
+        refused(Stack::from_text("NoJson", text), &[], "InvalidTemplate", &["NoJson"]);
     }
 }
 

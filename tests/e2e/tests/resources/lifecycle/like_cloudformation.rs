@@ -86,7 +86,7 @@ fn an_alias_a_subscription_and_a_policy_are_handed_over_to_their_new_logical_ids
 }
 
 #[test]
-fn of_two_policies_of_a_topic_the_last_one_wins_and_the_other_one_outlives_it() {
+fn the_later_policy_of_a_topic_wins_and_the_other_one_outlives_it() {
     let world = world();
     let name = "TwoPolicies";
     let topic = make_topic(world.aws.api(), name);

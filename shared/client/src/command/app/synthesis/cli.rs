@@ -77,7 +77,7 @@ pub fn program(folder: &Path) -> Result<PathBuf> {
         .and_then(|folder| super::installed(&folder, &format!(".bin/{name}"))?.canonicalize().ok());
 
     own.or_else(|| on_path(name)).ok_or_else(|| {
-        Error::of(Code::SynthesisFailed, "the CDK CLI is not installed")
+        Error::with_code(Code::SynthesisFailed, "the CDK CLI is not installed")
             .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
     })
 }

@@ -51,7 +51,7 @@ pub fn digest(app: &App) -> Option<Digest> {
 
     let mut contents = BTreeMap::new();
     for file in files.iter().filter(|file| file.is_file()) {
-        contents.insert(file.to_string_lossy(), fs::read(file).ok().map(|bytes| Digest::of(&bytes)));
+        contents.insert(file.to_string_lossy(), fs::read(file).ok().map(|bytes| Digest::compute(&bytes)));
     }
 
     let mut variables = own_variables();
@@ -61,7 +61,7 @@ pub fn digest(app: &App) -> Option<Digest> {
             || VARIABLES.iter().any(|end| name.ends_with(end))
     });
 
-    Some(Digest::of(json!([command, cli_version(&folder), contents, variables]).to_string().as_bytes()))
+    Some(Digest::compute(json!([command, cli_version(&folder), contents, variables]).to_string().as_bytes()))
 }
 
 /// Reads the version of the CLI from its package. A version manager may hide that.

@@ -96,7 +96,7 @@ impl Synthesis<'_> {
             if let Err(error) = AssemblyReader::read(request.clone(), file)
                 && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
             {
-                let failed = Error::of(Code::SynthesisFailed, error.message());
+                let failed = Error::with_code(Code::SynthesisFailed, error.message());
                 return Err(failed.hint(error.hint_text().unwrap_or_default()));
             }
         }

@@ -73,7 +73,7 @@ impl CacheEntry {
             .map(PathBuf::from)
             .or_else(|| Some(env::home_dir()?.join(".cache")))?;
         let file =
-            caches.join(format!("cdkd/synthesis/{}.json", Digest::of(arguments.to_string().as_bytes())));
+            caches.join(format!("cdkd/synthesis/{}.json", Digest::compute(arguments.to_string().as_bytes())));
         Some(Self { file, inputs: inputs::digest(app)? })
     }
 
@@ -127,7 +127,7 @@ pub fn version_if_complete(app: &App, command: &CliCommand) -> Option<Value> {
     let stacks = Vec::from_iter(&assembly.stacks);
 
     let has_lookups = manifest["missing"].as_array().is_some_and(|missing| !missing.is_empty());
-    let has_errors = command.validates() && Findings::of(&stacks, &|path| app.file(path)).has_errors;
+    let has_errors = command.validates() && Findings::from_stacks(&stacks, &|path| app.file(path)).has_errors;
     (!stacks.is_empty() && !has_lookups && !has_errors).then(|| manifest["version"].clone())
 }
 

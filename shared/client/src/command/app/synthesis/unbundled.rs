@@ -29,12 +29,12 @@ pub fn refuse(app: &App, request: &Request) -> Result<()> {
         abridged(&skipped, NAMED, ", ")
     );
     let hint = format!("bundle all stacks with {}, and run this command again", synth_command(&app.assembly));
-    Err(Error::of(Code::UnsafeAssemblyPath, message).hint(hint))
+    Err(Error::with_code(Code::UnsafeAssemblyPath, message).hint(hint))
 }
 
 /// Returns the command that writes this assembly again.
 fn synth_command(assembly: &Path) -> NextCommand {
-    let app = folder::of_assembly(assembly);
+    let app = folder::for_assembly(assembly);
     let is_usual_output = app.is_some() && assembly.ends_with(DEFAULT_OUTPUT);
 
     let elsewhere = app.filter(|folder| canonicalize(".").is_ok_and(|here| here != *folder));

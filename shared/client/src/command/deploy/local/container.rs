@@ -28,7 +28,7 @@ fn output(command: &mut Command, code: Code, doing: &str) -> Result<String> {
         not_started(command, &error).hint("install Docker, or set `CDK_DOCKER` to a compatible program")
     })?;
     if !output.status.success() {
-        return Err(Error::of(code, format!("Docker could not {doing}: {}", output.status))
+        return Err(Error::with_code(code, format!("Docker could not {doing}: {}", output.status))
             .hint("fix the error in its output above, and run the command again"));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
@@ -58,7 +58,7 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
             )?;
             Ok(loaded.rsplit(' ').next().unwrap_or_default().to_owned())
         }
-        ImageSource::Executable(_) => Err(Error::of(
+        ImageSource::Executable(_) => Err(Error::with_code(
             Code::UnsupportedAsset,
             "the image asset is built by a custom command, which `cdkdctl local` does not support",
         )),
@@ -87,7 +87,7 @@ impl Container {
             })
         };
         if let Some((name, _)) = environment.secret.iter().find(|(name, _)| is_of_engine(name)) {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 format!(
                     "the secret `{name}` cannot be passed to the container, because `docker` itself reads a variable of that name"

@@ -35,7 +35,10 @@ pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
     read.map_err(|error| unusable(file, &error))?;
     let event = to_utf8(event);
     let wrong = |error| {
-        Error::of(Code::InvalidInput, format!("the event in `{}` is not JSON: {error}", file.display()))
+        Error::with_code(
+            Code::InvalidInput,
+            format!("the event in `{}` is not JSON: {error}", file.display()),
+        )
     };
     serde_json::from_slice::<Value>(&event).map(|_| event).map_err(wrong)
 }
@@ -47,7 +50,10 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     let limit = Duration::from_secs(seconds);
     let served = serve(event, target.function_arn(), limit);
     let (address, progress) = served.map_err(|error| {
-        Error::of(Code::InternalError, format!("could not start the local Lambda Runtime API: {error}"))
+        Error::with_code(
+            Code::InternalError,
+            format!("could not start the local Lambda Runtime API: {error}"),
+        )
     })?;
     environment.open.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
     let image = match &package {
@@ -127,8 +133,8 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
 fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &Path) -> Result<()> {
     let assembly = &target.app.assembly;
     let files = match source {
-        SourceOfCode::Folder(path) => Archive::of_folder(&assembly.join(path)),
-        SourceOfCode::Zip(path) => Archive::of_zip(
+        SourceOfCode::Folder(path) => Archive::from_folder(&assembly.join(path)),
+        SourceOfCode::Zip(path) => Archive::from_zip(
             &fs::read(assembly.join(path)).map_err(|error| unusable(&assembly.join(path), &error))?,
         ),
         SourceOfCode::Inline(code) if *runtime == Runtime::Node => Ok(Archive::default()
@@ -143,7 +149,7 @@ fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &
     fs::create_dir_all(into).map_err(|error| unusable(into, &error))?;
     files
         .and_then(|files| files.unpack(into))
-        .map_err(|error| Error::of(Code::FileUnusable, error.to_string()))
+        .map_err(|error| Error::with_code(Code::FileUnusable, error.to_string()))
 }
 
 /// Returns the command of a runtime. The shell's `PATH` decides where its program is, and not that of the function.
@@ -171,7 +177,7 @@ fn program(target: &Target<'_>, runtime: &Runtime, folders: &Folders) -> Result<
             let programs = [&folders.task, &folders.opt].map(|folder| folder.join("bootstrap"));
             let found = programs.into_iter().find(|program| program.is_file());
             found.map(Command::new).ok_or_else(|| {
-                Error::of(
+                Error::with_code(
                     Code::InvalidAssembly,
                     "the function has a custom runtime, but neither its code nor a layer has the program `bootstrap`",
                 )

@@ -61,7 +61,7 @@ enum Action {
 impl Local {
     pub async fn run(&self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
         if config.print {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 "`--print` does not work with `local`, which has no equivalent AWS CLI commands",
             )
@@ -77,7 +77,7 @@ impl Local {
                 let mut program = Command::new(&command[0]);
                 // The folders of a container or of Lambda must not hide the programs of this machine.
                 let own = environment.take("PATH").unwrap_or_default();
-                let folders = search_paths::of_shell("PATH").into_iter().chain(search_paths::split(&own));
+                let folders = search_paths::from_shell("PATH").into_iter().chain(search_paths::split(&own));
                 search_paths::set(&mut program, "PATH", folders);
                 environment.apply(program.args(&command[1..]));
                 process::take_place(program)
@@ -98,7 +98,7 @@ fn variables(target: &Target<'_>, container: Option<&str>) -> Result<Vec<Variabl
         return Ok(Task::environment(&values.properties, container)?);
     }
     if container.is_some() {
-        return Err(Error::of(
+        return Err(Error::with_code(
             Code::InvalidInput,
             "`--container` is for an ECS task definition, but the target is a Lambda function",
         )

@@ -25,7 +25,7 @@ impl Signals {
         for signal in signals {
             let registered = signal_hook::flag::register(signal, Arc::clone(&flag));
             registered.map_err(|error| {
-                Error::of(
+                Error::with_code(
                     Code::InternalError,
                     format!("could not install a signal handler for Ctrl-C: {error}"),
                 )
@@ -92,6 +92,9 @@ pub fn exit_code(status: ExitStatus) -> ExitCode {
 }
 
 pub fn not_started(command: &Command, error: &std::io::Error) -> Error {
-    Error::of(Code::FileUnusable, format!("`{}` cannot be started: {error}", command.get_program().display()))
-        .hint("check that the program is installed, executable, and on your `PATH`")
+    Error::with_code(
+        Code::FileUnusable,
+        format!("`{}` cannot be started: {error}", command.get_program().display()),
+    )
+    .hint("check that the program is installed, executable, and on your `PATH`")
 }

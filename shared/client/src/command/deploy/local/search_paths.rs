@@ -35,7 +35,7 @@ impl Folders {
         for (name, of_layers) in paths {
             let own = environment.take(name).unwrap_or_default();
             let own = split(&own).map(|folder| self.on_this_machine(folder));
-            set(command, name, own.chain(of_layers).chain(of_shell(name)));
+            set(command, name, own.chain(of_layers).chain(from_shell(name)));
         }
     }
 
@@ -52,7 +52,7 @@ pub fn split(list: &str) -> impl Iterator<Item = PathBuf> {
     list.split(':').filter(|folder| !folder.is_empty()).map(|folder| Path::new(folder).to_owned())
 }
 
-pub fn of_shell(name: &str) -> Vec<PathBuf> {
+pub fn from_shell(name: &str) -> Vec<PathBuf> {
     env::var_os(name).map(|list| env::split_paths(&list).collect()).unwrap_or_default()
 }
 

@@ -88,7 +88,7 @@ impl<'t> Target<'t> {
     ) -> Result<Self> {
         let app = config.app()?;
         if app.assembly.is_file() {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 "`local` needs the assembly as a folder, and not as a zip",
             )
@@ -254,7 +254,7 @@ impl<'t> Target<'t> {
                                 value.push_str(&read.map_err(of_variable)?);
                             }
                             Piece::Unknown(_) => {
-                                return Err(Error::of(
+                                return Err(Error::with_code(
                                     Code::InvalidState,
                                     format!("the deployed stack has no value for the environment variable `{name}`"),
                                 ).hint("deploy the stack, and run this command again"));

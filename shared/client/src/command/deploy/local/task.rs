@@ -32,7 +32,7 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
         if TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
             .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
         {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 format!("the task needs port {port}, which is in use on this machine"),
             )
@@ -125,7 +125,7 @@ impl Member<'_> {
         let failed = |why: &str| {
             let message =
                 format!("the task cannot start: `{name}` {why}, and another container depends on it");
-            Err(Error::of(Code::InvalidInput, message)
+            Err(Error::with_code(Code::InvalidInput, message)
                 .hint(format!("look for the cause in the output of the container `{name}` above")))
         };
         match (condition, process.status(), health_check) {

@@ -57,6 +57,6 @@ pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Termin
         "CloudFormation has imported the resources of {names}, but cannot apply their templates, because they import \
          from each other in a cycle"
     );
-    Err(Error::of(Code::CannotRelease, message)
+    Err(Error::with_code(Code::CannotRelease, message)
         .hint("remove one of the imports from the app, and run `cdk deploy`"))
 }

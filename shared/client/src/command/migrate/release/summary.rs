@@ -33,7 +33,7 @@ impl<'p> Summary<'p> {
 
     pub fn text(&self) -> String {
         let Self { plan, effects, .. } = self;
-        let deployed = Deployed::of_template(&plan.template).unwrap_or_default();
+        let deployed = Deployed::from_template(&plan.template).unwrap_or_default();
         let count = plan.imported.len() + deployed.moved.len();
 
         let mut lines = vec![format!("{}: CloudFormation imports {}", plan.key, several(count, "resource"))];

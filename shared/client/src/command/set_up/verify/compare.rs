@@ -50,7 +50,7 @@ pub async fn get_resource(
 /// Returns `None` if Cloud Control cannot read resources of this type.
 pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<Option<Value>> {
     let not_read = |why: &str| {
-        Error::of(
+        Error::with_code(
             Code::NotRead,
             format!("could not read `{identifier}` of type {type_name} from Cloud Control: {why}"),
         )

@@ -185,7 +185,7 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     )?;
 
     let deleted = s3.delete_object().bucket(bucket).key(key).send().await;
-    deleted.map_err(|error| Error::of(Code::AccessDenied, Failure::of(&error).message))?;
+    deleted.map_err(|error| Error::with_code(Code::AccessDenied, Failure::from_sdk(&error).message))?;
 
     let without_record = bench.deploy(template).await;
     let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });

@@ -65,13 +65,14 @@ fn is_inconclusive(failure: &Failure) -> bool {
 }
 
 fn not_read(failure: Failure) -> Error {
-    Error::of(Code::NotRead, failure.message)
+    Error::with_code(Code::NotRead, failure.message)
 }
 
 /// The names of single-resource stacks and of temporary ones contain that of their app's stack.
 async fn stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
     let pages = aws_sdk_cloudformation::Client::new(client.config()).list_stacks().into_paginator();
-    let mut all = pages.items().send().try_collect().await.map_err(|error| not_read(Failure::of(&error)))?;
+    let mut all =
+        pages.items().send().try_collect().await.map_err(|error| not_read(Failure::from_sdk(&error)))?;
     all.retain(|stack| {
         !matches!(stack.stack_status(), Some(StackStatus::DeleteComplete | StackStatus::DeleteInProgress))
     });

@@ -87,7 +87,7 @@ impl Verify {
         let Some(installation) = client.installation().await? else {
             let message =
                 format!("cdkd is not installed in account {}, region {}", client.account, client.region);
-            return Err(Error::of(Code::NotInstalled, message).hint(format!(
+            return Err(Error::with_code(Code::NotInstalled, message).hint(format!(
                 "run {}, or set `AWS_REGION` to the region where it is installed",
                 NextCommand::install()
             )));
@@ -164,7 +164,7 @@ impl Verify {
 
     fn scenarios(&self, config: &Config) -> Result<Vec<&'static Scenario>> {
         if config.print {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::InvalidInput,
                 "`--print` does not work with `verify`, which has no equivalent AWS CLI commands",
             )
@@ -176,7 +176,7 @@ impl Verify {
             .chain(Experiment::ALL.map(Experiment::name))
             .collect();
         if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
-            let error = Error::of(Code::InvalidInput, format!("there is no scenario `{unknown}`"));
+            let error = Error::with_code(Code::InvalidInput, format!("there is no scenario `{unknown}`"));
             return Err(error.hint(format!("choose from {}", names.join(", "))));
         }
         Ok(SCENARIOS.iter().filter(|scenario| self.is_wanted(scenario.name)).collect())
@@ -194,7 +194,7 @@ impl Verify {
         }
         let destroy = NextCommand::destroy_named(names.iter().map(String::as_str), None);
         let names = names.join(" ");
-        Err(Error::of(
+        Err(Error::with_code(
             Code::InvalidInput,
             format!("`verify` would overwrite and destroy stacks that exist already: {names}"),
         )

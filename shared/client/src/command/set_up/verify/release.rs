@@ -23,7 +23,7 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     let input = json!({ "repositoryName": repository, "policyText": policy.to_string() });
     let action = "AmazonEC2ContainerRegistry_V20150921.SetRepositoryPolicy";
     let set = cdkd_http::json(client.config(), &key.region, "ecr", action, &input).await;
-    set.map_err(|failure| Error::of(Code::Unexpected, failure.message))?;
+    set.map_err(|failure| Error::with_code(Code::Unexpected, failure.message))?;
 
     let before = models(bench, &record).await?;
     let has_policy = before.values().any(|model| model.get("RepositoryPolicyText").is_some());

@@ -17,7 +17,7 @@ pub async fn call(client: &Client, stack: &str, route: &str) -> Result<()> {
     let outputs = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?.outputs();
     for (output, stage) in APIS {
         let Some(api) = outputs.get(output).and_then(|api| api.as_str()) else {
-            return Err(Error::of(
+            return Err(Error::with_code(
                 Code::Unexpected,
                 format!("the sample stack `{stack}` was deployed, but has no output `{output}`"),
             ));
@@ -33,7 +33,7 @@ pub async fn call(client: &Client, stack: &str, route: &str) -> Result<()> {
             if began.elapsed() > PROPAGATION {
                 let message =
                     format!("after the deploy, the sample API `{api}` does not serve `{path}`: {response}");
-                return Err(Error::of(Code::Unexpected, message));
+                return Err(Error::with_code(Code::Unexpected, message));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }

@@ -85,7 +85,7 @@ impl ScenarioRun<'_> {
         if different.is_empty() {
             return Ok(());
         }
-        Err(Error::of(
+        Err(Error::with_code(
             Code::Unexpected,
             format!(
                 "resources that cdkd created with direct service calls differ from those created through Cloud Control:\n{}",
@@ -103,7 +103,7 @@ impl ScenarioRun<'_> {
             }
             self.clean_up().await?;
         }
-        Err(Error::of(
+        Err(Error::with_code(
             Code::Unexpected,
             "the scenario could not test a stopped deploy, because every deploy finished before it could be stopped",
         ))
@@ -159,7 +159,7 @@ impl ScenarioRun<'_> {
     async fn upload(&self, is_changed: bool) -> Result<String> {
         let folder = self.samples.join(self.scenario.app);
         let read =
-            |name: &str| Archive::of_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
+            |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
         let mut archive = read("cdk.out")?;
         if is_changed {
             archive = read("cdk.out.changed")?
@@ -197,7 +197,7 @@ impl ScenarioRun<'_> {
         if outcome == expected {
             return Ok(());
         }
-        Err(Error::of(
+        Err(Error::with_code(
             Code::Unexpected,
             format!(
                 "the step `{step}` of the scenario ended as {outcome}, but should have ended as `{expected}`"
@@ -222,14 +222,14 @@ impl ScenarioRun<'_> {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
             if self.scenario.course == Course::InOrder && began.elapsed() > LONGEST_IN_ORDER {
-                return Error::of(
+                return Error::with_code(
                     Code::Unexpected,
                     "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        Error::of(Code::Interrupted, "the scenario was interrupted")
+        Error::with_code(Code::Interrupted, "the scenario was interrupted")
     }
 
     pub async fn clean_up(&self) -> Result<()> {

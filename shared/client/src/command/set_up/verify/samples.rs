@@ -24,7 +24,7 @@ pub fn find(terminal: &Terminal) -> Result<PathBuf> {
         terminal.note("packing the sample apps of the checkout");
         return pack(&checkout);
     }
-    Err(Error::of(
+    Err(Error::with_code(
         Code::FileUnusable,
         format!("`verify` needs sample apps, but the package {} has no sample apps", package.display()),
     )
@@ -46,6 +46,6 @@ fn pack(checkout: &Path) -> Result<PathBuf> {
         Ok(status) => format!("`cargo xtask package` has ended with {status}"),
         Err(error) => format!("`cargo` did not start: {error}"),
     };
-    Err(Error::of(Code::FileUnusable, format!("could not build the sample apps for `verify`: {why}"))
+    Err(Error::with_code(Code::FileUnusable, format!("could not build the sample apps for `verify`: {why}"))
         .hint("use `cdkdctl` from a release archive of cdkd, which has them prebuilt"))
 }

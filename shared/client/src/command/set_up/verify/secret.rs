@@ -16,7 +16,7 @@ const CLOCK_SKEW: Duration = Duration::from_mins(15);
 
 /// `began` is the time of the first deploy, in milliseconds since 1970.
 pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()> {
-    let unexpected = |message: String| Error::of(Code::Unexpected, message);
+    let unexpected = |message: String| Error::with_code(Code::Unexpected, message);
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let physical_id = |construct: &str| {
         let mut resources = record.resource_states();

@@ -28,7 +28,7 @@ pub struct Workbench<'w> {
 }
 
 pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
-    if holds { Ok(()) } else { Err(Error::of(Code::Unexpected, otherwise)) }
+    if holds { Ok(()) } else { Err(Error::with_code(Code::Unexpected, otherwise)) }
 }
 
 pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
@@ -45,7 +45,7 @@ pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
 }
 
 fn failed(failure: Failure) -> Error {
-    Error::of(Code::CloudFormation, failure.message)
+    Error::with_code(Code::CloudFormation, failure.message)
 }
 
 impl Workbench<'_> {
@@ -64,7 +64,7 @@ impl Workbench<'_> {
             .file("manifest.json", manifest.to_string().into_bytes())
             .file("template.json", template.to_string().into_bytes());
 
-        let zip = archive.zip(6).map_err(|error| Error::of(Code::Unexpected, error.to_string()))?;
+        let zip = archive.zip(6).map_err(|error| Error::with_code(Code::Unexpected, error.to_string()))?;
         self.client.start(Machine::Deploy, &json!({ "assembly": self.client.upload_zip(zip).await? })).await
     }
 
@@ -95,7 +95,7 @@ impl Workbench<'_> {
     pub async fn model(&self, logical_id: &str) -> Result<Value> {
         let state = self.client.record(&self.key).await?.resource(logical_id);
         let state = state.ok_or_else(|| {
-            Error::of(
+            Error::with_code(
                 Code::Unexpected,
                 format!("the sample stack was deployed, but has no resource `{logical_id}`"),
             )
@@ -135,7 +135,7 @@ impl Workbench<'_> {
     async fn wait_for(&self, name: &str, wanted: &str) -> Result<()> {
         match self.driver(name).wait().await.map_err(failed)? {
             status if status == wanted => Ok(()),
-            status => Err(Error::of(
+            status => Err(Error::with_code(
                 Code::CloudFormation,
                 format!("the sample CloudFormation stack `{name}` is {status} instead of {wanted}"),
             )

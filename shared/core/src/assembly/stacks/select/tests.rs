@@ -218,7 +218,7 @@ fn names_of_exports_may_contain_parameters_of_the_run_and_the_manifest() {
 }
 
 #[test]
-fn of_several_exporters_only_the_one_in_the_same_stage_is_included() {
+fn only_the_exporter_in_the_same_stage_is_included() {
     let nested =
         |folder: &str| json!({"type": "cdk:cloud-assembly", "properties": {"directoryName": folder}});
     let root = app(&json!({"Top": stack(&[]), "One": nested("one"), "Two": nested("two")}));

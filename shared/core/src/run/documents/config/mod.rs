@@ -475,7 +475,7 @@ impl StackConfig {
         self.templates.digests.clear();
         for (path, template) in templates {
             let key = self.templates.key_of(run, &path.record_key(&root));
-            self.templates.digests.insert(path, Digest::of(&template));
+            self.templates.digests.insert(path, Digest::compute(&template));
             placed.push((key, template));
         }
         placed

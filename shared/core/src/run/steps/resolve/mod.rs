@@ -290,7 +290,8 @@ impl UnplannedStack {
     /// exports changes, and no step can use an imported value.
     pub fn is_idle(&self, planned: &Planned) -> bool {
         let known = |path: &StackPath, part: &StackChanges| {
-            let recorded = self.own(path).and_then(|own| imports::Reads::of(own).ok()).unwrap_or_default();
+            let recorded =
+                self.own(path).and_then(|own| imports::Reads::from_record(own).ok()).unwrap_or_default();
             part.reads.imports.is_subset(&recorded.imports)
                 && part.reads.output_reads.is_subset(&recorded.output_reads)
                 && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)

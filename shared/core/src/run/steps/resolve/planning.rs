@@ -30,7 +30,7 @@ impl UnplannedStack {
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
         let mut plan = self.plan_resources(&tree, imported)?;
-        let removed = RemovedResources::of(plan.steps(), &self.record);
+        let removed = RemovedResources::from_deletes(plan.steps(), &self.record);
 
         let mut parts = self.plan_outputs(&tree, imported, &removed, &mut plan)?;
         plan.publishes = self.has_to_publish(&tree, &plan, &parts);
@@ -162,7 +162,7 @@ impl UnplannedStack {
     /// Returns what the record at a path will list as read from other stacks.
     fn reads_to_record(&self, path: &StackPath, imported: &Imported) -> imports::Reads {
         let mut reads = match self.own_reads.get(path) {
-            Some(reads) => imported.of(reads, self.routing.account.as_str()),
+            Some(reads) => imported.reads_to_record(reads, self.routing.account.as_str()),
             None => imports::Reads::default(),
         };
         if path.is_root() {

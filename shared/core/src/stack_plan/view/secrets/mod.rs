@@ -29,7 +29,7 @@ const STRUCTURE: [&str; 5] =
 /// Masks in the views of a run each earlier value that is a secret now in any of them. Call it after
 /// `name_imports`, which may show that an import is a secret.
 pub fn mask_secrets(views: &mut [StackView]) {
-    let mut plaintexts = of_moved_outputs(views);
+    let mut plaintexts = secrets_in_moved_outputs(views);
     for view in &mut *views {
         plaintexts.extend(&std::mem::take(&mut view.plaintexts));
     }
@@ -49,7 +49,7 @@ pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
 }
 
 /// Returns the values of the outputs that leave one stack, and that are secrets under the same name in another.
-fn of_moved_outputs(views: &[StackView]) -> Plaintexts {
+fn secrets_in_moved_outputs(views: &[StackView]) -> Plaintexts {
     let outputs = || views.iter().flat_map(StackView::published);
     let mut found = EarlierSecrets::default();
     for new in outputs().filter(|output| output.before.is_none()) {
@@ -64,7 +64,7 @@ fn of_moved_outputs(views: &[StackView]) -> Plaintexts {
 
 /// Masks in the values of a stack's outputs what its steps make a secret.
 pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v mut Value>) {
-    let found: Vec<EarlierSecrets> = steps.iter().map(of_step).collect();
+    let found: Vec<EarlierSecrets> = steps.iter().map(earlier_secrets_in_step).collect();
     for value in values {
         for secrets in &found {
             secrets.mask(value);
@@ -78,7 +78,7 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
     let successors: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
     for step in &mut *steps {
-        let mut found = of_step(step);
+        let mut found = earlier_secrets_in_step(step);
         plaintexts.extend(&found.everywhere);
         // A resource that goes may come again with a secret: under another id, or as the replacement of an earlier run.
         if let Some(state) = &step.before
@@ -114,7 +114,7 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
 /// Masks a new view as far as its own plan tells. The view keeps what [`mask_secrets`] has to mask in the other ones.
 pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
-        let found = of_step(step);
+        let found = earlier_secrets_in_step(step);
         if !found.is_empty() {
             mask_resource(view, &step.address, &found);
             view.plaintexts.extend(&found.everywhere);
@@ -142,7 +142,7 @@ pub(super) fn mask_imported(view: &mut StackView, unnamed: &StackView) {
     mask_outputs(view);
 }
 
-fn of_step(step: &Step) -> EarlierSecrets {
+fn earlier_secrets_in_step(step: &Step) -> EarlierSecrets {
     let mut found = EarlierSecrets::default();
     if let Some(state) = &step.before {
         found.compare(state.properties(), &step.desired);
