@@ -120,9 +120,9 @@ fn cases_of(
         let plan = offline.plan(&record)?.shown;
         for (path, after) in templates(stack, &offline.sample_record()?) {
             let before = before.remove(&path).unwrap_or_else(|| json!({ "Resources": {} }));
-            let rights =
-                plan.rights.iter().filter(|right| ResourceAddress::borrowed(&right.id).stack() == path);
-            let shown = rights.map(|right| json!(right).to_string());
+            let permissions =
+                plan.permissions.iter().filter(|right| ResourceAddress::borrowed(&right.id).stack() == path);
+            let shown = permissions.map(|right| json!(right).to_string());
             if before["Resources"] != after["Resources"] {
                 let name = format!("{} {} {path}", assembly.display(), stack.name);
                 cases.push(Case { name, templates: [before, after], shown: shown.collect() });

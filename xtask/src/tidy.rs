@@ -155,10 +155,10 @@ fn every_failure_under_the_lock_is_aborted() {
                     let is_repeated =
                         ["Resolve early", "Create early"].iter().any(|step| name.starts_with(step))
                             && next.starts_with("Wait for earlier stacks");
-                    // The undo follows each restore. It tries again, and aborts if that fails too.
-                    let is_left_to_undo = told && next.starts_with("Restored");
+                    // The rollback follows each restore. It tries again, and aborts if that fails too.
+                    let is_left_to_roll_back = told && next.starts_with("Restored");
                     is_repeated
-                        || is_left_to_undo
+                        || is_left_to_roll_back
                         || leads_to_abort(scope, next, &mut BTreeSet::new())
                         || (told && (name.starts_with("Abort ") || name.starts_with("Recover")))
                 };

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `{action: "check", run, stacks}` | previews the first update of each stack, and fails with all obstacles of the adoption |
 //! | `{action: "retain", run, stacks}` | makes CloudFormation retain the resources of the stacks, learns the attributes that only it knows, and forbids it to update them; afterwards cdkd puts them on record |
-//! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one with outputs in use or with remaining resources becomes a proxy stack |
+//! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one with outputs in use or with unadopted resources becomes a proxy stack |
 //!
 //! A run can die between any two requests. The next adoption of the stacks continues from there.
 
@@ -18,7 +18,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::adoption::{Survey, UNFINISHED_STACKS, how_to_undo, list_obstacles};
+use cdkd_core::run::documents::adoption::{Survey, UNFINISHED_STACKS, how_to_roll_back, list_obstacles};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -63,19 +63,19 @@ enum Status {
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, stacks } = parse_payload(payload, "adopt")?;
     let response = match action {
-        // Nothing has changed yet, so there is nothing to undo.
+        // Nothing has changed yet, so there is nothing to roll back.
         Action::Check => return respond(&Box::pin(check_all(&invocation, run, &stacks)).await?),
         Action::Retain => Box::pin(retain_all(&invocation, &run, stacks.clone())).await,
         Action::Delete => Box::pin(delete_all(&invocation, run, stacks.clone())).await,
     };
     match response {
         Ok(response) => respond(&response),
-        Err(error) => Err(add_undo_hint(error, &invocation, &stacks).await),
+        Err(error) => Err(add_rollback_hint(error, &invocation, &stacks).await),
     }
 }
 
-/// Adds to an error how to undo the adoption of the stacks that CloudFormation has not given up yet.
-async fn add_undo_hint(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
+/// Adds to an error how to roll back the adoption of the stacks that CloudFormation has not given up yet.
+async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
     let mut unfinished = Vec::new();
     for stack in stacks {
         let Some(name) = stack.ids.first().map(|id| stack_name(id)) else { continue };
@@ -89,8 +89,8 @@ async fn add_undo_hint(error: Error, invocation: &Invocation, stacks: &[StackTre
     }
 
     let retry_hint = error.hint_text().unwrap_or("start the adoption again").to_owned();
-    let undo_hint = how_to_undo(unfinished.iter().copied(), stack.region.as_str());
-    error.hint(format!("{retry_hint}; {undo_hint}")).detail(UNFINISHED_STACKS, unfinished)
+    let rollback_hint = how_to_roll_back(unfinished.iter().copied(), stack.region.as_str());
+    error.hint(format!("{retry_hint}; {rollback_hint}")).detail(UNFINISHED_STACKS, unfinished)
 }
 
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {

@@ -31,7 +31,7 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
         .hint(without_state_bucket())
         .detail("bucket", settings.state_bucket.as_str()));
     };
-    let records = invocation.estate.list().await?.records;
+    let records = invocation.catalog.list().await?.records;
     let reads = records.iter().map(|(key, _)| async move {
         let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
         (key, object)

@@ -182,7 +182,7 @@ async fn delete(
     let objects = names(&objects);
     invocation.aws.store.remove_objects(&storage.bucket, &objects).await?;
     // The index grows with each asset that was ever published. Images are too few to matter.
-    let index = PublishedAssets::place(&storage.bucket);
+    let index = PublishedAssets::object_key(&storage.bucket);
     let forget = async |index: Option<&[u8]>| {
         let Some(before) = index.map(PublishedAssets::parse) else { return Ok(None) };
         let mut after = before.clone();

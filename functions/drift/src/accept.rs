@@ -1,4 +1,4 @@
-//! Notes on record what somebody has changed in AWS, so that the next deploy undoes it.
+//! Notes on record what somebody has changed in AWS, so that the next deploy reverts it.
 
 use std::collections::BTreeMap;
 
@@ -124,9 +124,9 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         }
         records.save().await?;
     }
-    let place = observations::place(&checker.invocation.settings.prefix, checker.key);
+    let object_key = observations::object_key(&checker.invocation.settings.prefix, checker.key);
     let bucket = &checker.invocation.state;
-    bucket.change_derived(&place, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
+    bucket.change_derived(&object_key, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
 }
 
 /// Returns the changes that make the handlers of custom resources work again on what was deleted.

@@ -167,8 +167,8 @@ impl Checker<'_> {
         }
         if now != observations {
             // If another search was faster, its document counts.
-            let place = observations::place(&self.invocation.settings.prefix, self.key);
-            self.invocation.state.replace_derived(&place, now.to_bytes(), etag.as_deref()).await?;
+            let object_key = observations::object_key(&self.invocation.settings.prefix, self.key);
+            self.invocation.state.replace_derived(&object_key, now.to_bytes(), etag.as_deref()).await?;
         }
         Ok(checked)
     }
@@ -176,9 +176,9 @@ impl Checker<'_> {
     /// Returns what is remembered of the resources, and the `ETag` of the document if there is one.
     pub async fn read_observations(&self) -> Result<(Observations, Option<String>)> {
         let settings = &self.invocation.settings;
-        let place = observations::place(&settings.prefix, self.key);
+        let object_key = observations::object_key(&settings.prefix, self.key);
         // Most stacks have no such document at their first check, so it is not looked for in a listing, as `get` would do.
-        let found = self.invocation.aws.store.get_version(&settings.state_bucket, &place, None).await?;
+        let found = self.invocation.aws.store.get_version(&settings.state_bucket, &object_key, None).await?;
         let Some(object) = found else { return Ok(Default::default()) };
         Ok((Observations::parse(&object.body)?, Some(object.etag)))
     }

@@ -14,9 +14,10 @@ use cdkd_core::run::{Run, RunOperation};
 pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Result<Listed> {
     let DriftInput { selection, accept, fail, warnings } = DriftInput::parse(&payload.input)?;
     let run = Run::new(payload.execution, payload.name, RunOperation::Drift);
-    let estate = invocation.estate.list().await?;
+    let catalog = invocation.catalog.list().await?;
     // The resources of nested stacks are checked with those of their parents.
-    let stacks: BTreeSet<RecordKey> = estate.into_keys().filter(|key| key.stack.parent().is_none()).collect();
+    let stacks: BTreeSet<RecordKey> =
+        catalog.into_keys().filter(|key| key.stack.parent().is_none()).collect();
     selection.check_names(stacks.iter())?;
     forget_others(invocation, &stacks).await?;
 
@@ -42,7 +43,7 @@ async fn forget_others(invocation: &Invocation, stacks: &BTreeSet<RecordKey>) ->
     let settings = &invocation.settings;
     let folder = observations::folder(&settings.prefix);
     let known: BTreeSet<String> =
-        stacks.iter().map(|key| observations::place(&settings.prefix, key)).collect();
+        stacks.iter().map(|key| observations::object_key(&settings.prefix, key)).collect();
     for object in invocation.aws.store.list(&settings.state_bucket, &folder).await? {
         if observations::is_place(&settings.prefix, &object.key) && !known.contains(&object.key) {
             invocation.aws.store.purge(&settings.state_bucket, &object.key, false).await?;

@@ -78,14 +78,14 @@ impl StackReading<'_> {
                 let has_drifted =
                     changed_properties(&findings.differences.deployed).any(|name| name == text.property());
                 if !has_drifted {
-                    findings.skip(resource, &text.place(), "AWS does not return it");
+                    findings.skip(resource, &text.location(), "AWS does not return it");
                 }
                 continue;
             }
 
             match self.current_secrets.read_secrets(text.text.secrets()).await {
                 Ok(_) => readable.push(text),
-                Err(error) => findings.skip_after(resource, &text.place(), &error),
+                Err(error) => findings.skip_after(resource, &text.location(), &error),
             }
         }
         self.current_secrets.outdated_texts(comparison, &readable)

@@ -44,7 +44,7 @@ async fn watch(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infalli
                 engine.give_up_calls(requested_at + INTERVAL);
                 engine.cancel(requested_at);
             }
-            Job::Apply | Job::RollBack(_) | Job::Undo(_) => engine.cancel(requested_at),
+            Job::Apply | Job::RollBack(_) | Job::FinishRollback(_) => engine.cancel(requested_at),
             // Early creates end with their producers.
             Job::CreateEarly(_) | Job::PublishProxy => {}
         }

@@ -1,4 +1,4 @@
-//! Carries out a round of [early creates](cdkd_core::run::early) while it watches the producers, and undoes such creates.
+//! Carries out a round of [early creates](cdkd_core::run::early) while it watches the producers, and rolls back such creates.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings, system};
-use cdkd_core::lifecycle::{Engine, UndoScope, Worked};
+use cdkd_core::lifecycle::{Engine, RollbackExtent, Worked};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::call::End;
 use cdkd_core::run::documents::config::RunConfig;
@@ -20,7 +20,7 @@ use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 
 use crate::host::AwsHost;
-use crate::jobs::{Job, deploy_options, note_stack_id, undo};
+use crate::jobs::{Job, deploy_options, note_stack_id, roll_back};
 use crate::response::{Response, Status};
 use crate::session::{in_session, time_margin};
 
@@ -138,7 +138,7 @@ pub(crate) struct Rollback {
     error: Error,
     /// How the stack ends if nothing is left of it.
     outcome: UnfinishedState,
-    /// Whether a later stack could not be undone.
+    /// Whether a later stack could not be rolled back.
     is_needed: bool,
 }
 
@@ -161,7 +161,7 @@ impl Rollback {
         Self { error, outcome, is_needed }
     }
 
-    /// Returns the end of a stack that has nothing to undo. It needs no role, which its producer may have failed to create.
+    /// Returns the end of a stack that has nothing to roll back. It needs no role, which its producer may have failed to create.
     pub fn without_calls(&self, session: &Session, is_empty: bool) -> Option<Worked> {
         let is_untouched = is_empty && session.found.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.outcome))
@@ -196,7 +196,7 @@ impl Rollback {
             return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
         }
         if self.has_had_turn() {
-            return Box::pin(undo(engine, host, config, stack, error, UndoScope::Whole)).await;
+            return Box::pin(roll_back(engine, host, config, stack, error, RollbackExtent::Whole)).await;
         }
         let round = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
         // Without a plan, nothing was created. The record has only the nested stacks that the failed step has noted.
@@ -208,7 +208,7 @@ impl Rollback {
                 &plan,
                 &deploy_options(session, config)?,
                 error,
-                UndoScope::Whole,
+                RollbackExtent::Whole,
             ))
             .await?
             {

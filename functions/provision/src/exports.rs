@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use cdkd_aws::references::EstateEffects;
+use cdkd_aws::references::CatalogEffects;
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
@@ -14,7 +14,7 @@ use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::steps::clean_up::{self, HeldExportsWithdrawn, take_back_held, withdraw_held};
+use cdkd_core::run::steps::clean_up::{self, HeldExportsWithdrawn, republish_held, withdraw_held};
 use cdkd_core::stack_plan::Step;
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
@@ -62,7 +62,7 @@ impl Exports<'_> {
             record: self.record,
             names,
             records: Mutex::new(&mut records),
-            others: EstateEffects::new(&self.session.invocation),
+            others: CatalogEffects::new(&self.session.invocation),
         };
         drive(&withdrawal, Handshake::new(vec![intent], inside, DroppedExports::new())).await.map(drop)
     }
@@ -73,7 +73,7 @@ struct Withdrawal<'a> {
     record: &'a RefCell<Record>,
     names: &'a [ExportName],
     records: Mutex<&'a mut StackRecordStore>,
-    others: EstateEffects<'a>,
+    others: CatalogEffects<'a>,
 }
 
 impl EffectHandler for Withdrawal<'_> {
@@ -88,7 +88,7 @@ impl EffectHandler for Withdrawal<'_> {
             records.record = self.record.borrow().clone();
             match draft {
                 Draft::Intent => withdraw_held(&mut records, self.names),
-                Draft::Found => take_back_held(&mut records, self.names),
+                Draft::Found => republish_held(&mut records, self.names),
             }
             *self.record.borrow_mut() = records.record.clone();
             let changed = records.save().await?;

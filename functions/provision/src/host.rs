@@ -194,7 +194,7 @@ impl Host for AwsHost<'_> {
             let response = Response {
                 state,
                 used: &used,
-                place: KeptResponse { call: "", store: &store },
+                kept_response: KeptResponse { call: "", store: &store },
                 execution: &self.context.session.run.execution,
             };
             self.context
@@ -281,10 +281,10 @@ impl Host for AwsHost<'_> {
                 return Ok(());
             }
 
-            let skips_neighbours = is_destroy && reach == Reach::Estate;
+            let skips_neighbours = is_destroy && reach == Reach::StackCatalog;
             let is_other =
                 |root: RecordKey| root != *own && !(skips_neighbours && self.neighbours.contains(&root));
-            let keys = invocation.estate.list().await?.into_keys();
+            let keys = invocation.catalog.list().await?.into_keys();
             let keys: Vec<_> = keys.filter(|key| is_other(lock_of(key))).collect();
             for keys in keys.chunks(IN_MEMORY) {
                 for (key, record) in invocation.state.records().read_all(keys.to_vec()).await {

@@ -2,7 +2,7 @@
 
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
-use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, UndoScope, Worked};
+use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, RollbackExtent, Worked};
 use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
@@ -25,7 +25,7 @@ pub(crate) enum Job<'j> {
     CreateEarly(&'j early::Round<'j>),
     Apply,
     RollBack(early::Rollback),
-    Undo(UndoScope),
+    FinishRollback(RollbackExtent),
     PublishProxy,
     CleanUp,
 }
@@ -41,7 +41,7 @@ pub(crate) async fn work(
 
     match job {
         Job::Recover => {
-            // A rollback is going to undo what these calls do, so it does not wait for their success.
+            // A rollback is going to reverse what these calls do, so it does not wait for their success.
             if config.deploy().is_ok_and(|task| task.kind == RunKind::Rollback) {
                 engine.give_up_calls(Timestamp::MAX);
             }
@@ -55,10 +55,10 @@ pub(crate) async fn work(
         Job::Apply => Box::pin(apply(engine, host, config, stack)).await,
         Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
         Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
-        Job::Undo(scope) => {
+        Job::FinishRollback(scope) => {
             let is_cancelled = invocation.runs.cancelled_at(run).await.is_some();
             let error = if is_cancelled { cancellation::error() } else { error_of_stack() };
-            Box::pin(undo(engine, host, config, stack, error, *scope)).await
+            Box::pin(roll_back(engine, host, config, stack, error, *scope)).await
         }
         Job::PublishProxy => match Box::pin(publish_proxy(host, config, stack, job)).await {
             Ok(_) => Ok(Worked::Done { deletes: 0 }),
@@ -127,13 +127,13 @@ async fn apply(
 }
 
 /// Rolls back what the run has applied, as far as `scope` says. `error` is the reason.
-pub(crate) async fn undo(
+pub(crate) async fn roll_back(
     engine: &Engine<'_>,
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
     error: Error,
-    scope: UndoScope,
+    scope: RollbackExtent,
 ) -> Result<Worked> {
     let plan = read_plan(host, config, stack).await?.plan;
     let options = deploy_options(host.exports.session, config)?;
@@ -222,8 +222,8 @@ pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) ->
         reads_from_run: config.reads_from_run(key),
         adoption: None,
         macro_check: stack.macro_check(),
-        restoration: stack.restoration.as_ref(),
-        undo: found.undo.as_ref(),
+        rollback_resources: stack.rollback_resources.as_ref(),
+        run_in_rollback: found.run_in_rollback.as_ref(),
     })
 }
 

@@ -1,11 +1,11 @@
-//! `cdkd-provision` carries out a plan, undoes it when it fails, and deletes resources.
+//! `cdkd-provision` carries out a plan, rolls it back when it fails, and deletes resources.
 //!
 //! | action | does |
 //! |---|---|
 //! | `recover` | finishes the calls that a dead run left open |
 //! | `createEarly` | creates passive resources of a new stack before its producers have ended |
-//! | `apply` | creates, updates and replaces resources; if one fails, undoes what this run did |
-//! | `rollBack` | undoes early creates, or a failed apply that had to wait for those of later stacks |
+//! | `apply` | creates, updates and replaces resources; if one fails, rolls back what this run did |
+//! | `rollBack` | rolls back early creates, or a failed apply that had to wait for those of later stacks |
 //! | `restore` | makes the earlier version live again, because an alarm has gone off |
 //! | `undo` | finishes that rollback, and deletes what this run has created |
 //! | `publishProxy` | gives the proxy stack the new exports before a clean-up that may not take place |
@@ -35,9 +35,9 @@ mod session;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::{CaughtError, parse_payload, respond};
-use cdkd_core::lifecycle::{UndoScope, Worked};
+use cdkd_core::lifecycle::{RollbackExtent, Worked};
 use cdkd_core::run::steps::abort::UnfinishedState;
-use cdkd_core::run::steps::alarm_monitoring::{Interrupted, Undone};
+use cdkd_core::run::steps::alarm_monitoring::{Interrupted, RolledBackStack};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Error, Result};
@@ -87,9 +87,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Action::RollBack => {
             Job::RollBack(early::Rollback::new(&stack, error.as_ref().map(CaughtError::explain), is_needed))
         }
-        Action::Restore => Job::Undo(UndoScope::Restore),
-        Action::Undo if is_needed => Job::Undo(UndoScope::WithoutDeletes),
-        Action::Undo => Job::Undo(UndoScope::Whole),
+        Action::Restore => Job::FinishRollback(RollbackExtent::Restore),
+        Action::Undo if is_needed => Job::FinishRollback(RollbackExtent::WithoutDeletes),
+        Action::Undo => Job::FinishRollback(RollbackExtent::Whole),
         Action::PublishProxy => Job::PublishProxy,
         Action::CleanUp => Job::CleanUp,
     };
@@ -102,7 +102,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
     let mut response = Response::from_work(worked, stack);
     let is_rolled_back = |error: &Error| UnfinishedState::from_error(error) == UnfinishedState::RolledBack;
-    // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be taken back.
+    // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be rolled back.
     // Its commit reports the error.
     if let Some(error) = response.error.as_ref().map(CaughtError::explain).filter(is_rolled_back)
         && documents
@@ -110,8 +110,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             .await?
             .is_some_and(|prepared| prepared.watched_since.is_some())
     {
-        let undone = Undone { execution: run.execution.clone(), error: error.cause() };
-        response.stack = documents.write_of(&response.stack, &undone).await?;
+        let rolled_back = RolledBackStack { execution: run.execution.clone(), error: error.cause() };
+        response.stack = documents.write_of(&response.stack, &rolled_back).await?;
         response.status = Status::Done;
     }
     respond(&response)

@@ -7,7 +7,7 @@ use cdkd_aws::references::proxy::ProxyStack;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Worked;
 use cdkd_core::name::ExportName;
-use cdkd_core::references::export_state::take_back_except;
+use cdkd_core::references::export_state::republish_except;
 use cdkd_core::references::proxy::{Proxy, ProxyPlan, output_of_import};
 use cdkd_core::run::StackRef;
 use cdkd_core::run::steps::abort::UnfinishedState;
@@ -126,7 +126,7 @@ impl Exports<'_> {
                 self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
             let as_before = |(path, record): (&StackPath, &Record)| {
                 let mut record = record.clone();
-                take_back_except(&mut record, begun.withdrawn(path));
+                republish_except(&mut record, begun.withdrawn(path));
                 record
             };
             let before: Vec<Record> = self.records.lock().await.own().map(as_before).collect();

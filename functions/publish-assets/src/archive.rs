@@ -45,7 +45,7 @@ struct Stream<'a> {
     decoder: Decoder,
 }
 
-/// Undoes the compression by the zip and that of the archive itself, each only where there is one.
+/// Decompresses the zip and the archive itself, each only where there is one.
 struct Decoder {
     zip: Option<DeflateDecoder<Vec<u8>>>,
     /// `docker load` also accepts archives that are compressed as a whole.

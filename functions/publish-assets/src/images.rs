@@ -62,8 +62,9 @@ impl<'a> Images<'a> {
     /// `execution` is the ARN of the execution that publishes.
     pub fn new(publishing: &'a Publishing<'a>, images: &[Image], execution: &'a str) -> Self {
         let invocation = publishing.invocation;
-        let places = images.iter().map(|image| place(invocation, image)).collect::<BTreeSet<_>>();
-        let registries = places.into_iter().map(|(region, account)| {
+        let registries_needed =
+            images.iter().map(|image| region_and_account(invocation, image)).collect::<BTreeSet<_>>();
+        let registries = registries_needed.into_iter().map(|(region, account)| {
             let registry = ImageRegistry::new(invocation, &region, &account);
             ((region, account), registry)
         });
@@ -79,7 +80,7 @@ impl<'a> Images<'a> {
     }
 
     fn registry(&self, image: &Image) -> Result<&ImageRegistry> {
-        self.registries.get(&place(self.publishing.invocation, image)).ok_or_else(|| {
+        self.registries.get(&region_and_account(self.publishing.invocation, image)).ok_or_else(|| {
             Error::new(
                 Code::InternalError,
                 format!("cdkd has not connected to the ECR registry for the image `{}`", image.title),
@@ -183,7 +184,7 @@ impl<'a> Images<'a> {
         match &image.source {
             ImageSource::Archive(path) => self.publish_archive(image, registry, path).await,
             ImageSource::Build(build) => {
-                let (_, account) = place(self.publishing.invocation, image);
+                let (_, account) = region_and_account(self.publishing.invocation, image);
                 self.builds.build(image, &account, build).await?;
                 let manifests = registry.manifests(&image.name.repository, &[&image.name.tag]).await?;
                 Ok(manifests.get(&image.name.tag).map(|manifest| manifest.digest.clone()).unwrap_or_default())
@@ -242,13 +243,13 @@ impl<'a> Images<'a> {
 }
 
 /// Returns the region and the account of the registry to which an image is published.
-fn place(invocation: &Invocation, image: &Image) -> (Region, String) {
+fn region_and_account(invocation: &Invocation, image: &Image) -> (Region, String) {
     let own = invocation.settings.account.as_str();
     (image.region.clone(), image.role_account.clone().unwrap_or_else(|| own.to_owned()))
 }
 
 pub(crate) fn address(invocation: &Invocation, image: &Image) -> Address {
-    let (region, account) = place(invocation, image);
+    let (region, account) = region_and_account(invocation, image);
     let storage = format!("{}/{}", registry_host(&account, &region), image.name.repository);
     Address { storage, name: image.name.tag.clone() }
 }

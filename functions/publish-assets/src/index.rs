@@ -31,8 +31,8 @@ pub(crate) struct PublishedIndex<'a> {
 impl<'a> PublishedIndex<'a> {
     pub async fn read(invocation: &'a Invocation, storages: BTreeSet<String>) -> Result<Self> {
         let read = |storage: String| async move {
-            let place = PublishedAssets::place(&storage);
-            let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &place).await?;
+            let object_key = PublishedAssets::object_key(&storage);
+            let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &object_key).await?;
             Ok::<_, cdkd_core::Error>(found.map(|object| (storage, object)))
         };
         let found = try_concurrently(UNLIMITED, storages.into_iter().map(read)).await?;
@@ -67,11 +67,11 @@ impl<'a> PublishedIndex<'a> {
         self.written.set(system::now());
         let later = self.later.take();
         let writes = later.iter().map(|(storage, new)| async move {
-            let place = PublishedAssets::place(storage);
+            let object_key = PublishedAssets::object_key(storage);
             let known = self.read.borrow_mut().remove(storage);
             let written = self.invocation.aws.store.change_known(
                 &self.invocation.settings.runs_bucket,
-                &place,
+                &object_key,
                 known,
                 async |body| {
                     let mut all = body.map(PublishedAssets::parse).unwrap_or_default();

@@ -238,7 +238,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
 }
 
 /// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed. They get a
-/// stand-in, so that a dry run can go on.
+/// placeholder, so that a dry run can go on.
 fn check_parameters(
     stack: &mut StackDescription,
     key: &RecordKey,

@@ -100,11 +100,11 @@ async fn check_stack(
 
 /// Refuses types that the registry of the account does not have either.
 async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
-    let ask = |(type_name, place): (ResourceType, TemplateLocation)| async move {
+    let ask = |(type_name, location): (ResourceType, TemplateLocation)| async move {
         let registered = invocation.cloudformation.registered_type(region, &type_name).await;
         match registered.map_err(|refused| refused.error)? {
             Some(_) => Ok(()),
-            None => Err(provider::unknown_type(&type_name).place(&place)),
+            None => Err(provider::unknown_type(&type_name).location(&location)),
         }
     };
     Error::collect(concurrently(IN_FLIGHT, types.into_iter().map(ask)).await).map(drop)

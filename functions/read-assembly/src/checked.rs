@@ -140,7 +140,7 @@ async fn task(
         guards: Guards { triggers, ..Guards::from_input(input) },
         requests: ResourceRequests::from_input(input),
         kind: match input.source {
-            // New parameters make a new revision, so such a run counts as a deploy that a rollback can undo.
+            // New parameters make a new revision, so such a run counts as a deploy that can be rolled back.
             AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
             AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
             AssemblySource::CloudFormation => RunKind::Adopt,

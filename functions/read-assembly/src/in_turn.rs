@@ -43,10 +43,10 @@ impl EarlierSelection {
         }
     }
 
-    /// Refuses to undo another deploy than the one that was the last when the rollback was started.
+    /// Refuses to roll back another deploy than the one that was the last when the rollback was started.
     pub fn check_last_deploy(&self, now: &RollbackPoint) -> Result<()> {
         let stacks = &self.document.config.deploy()?.stacks;
-        let meant = stacks.iter().find_map(|stack| stack.restoration.as_ref());
+        let meant = stacks.iter().find_map(|stack| stack.rollback_resources.as_ref());
 
         match meant {
             Some(meant) if meant.point != *now => {

@@ -76,7 +76,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         return respond(&Response::without_stacks(earlier.run.clone(), Vec::new(), Vec::new()));
     }
 
-    let undoes_last_deploy =
+    let rolls_back_last_deploy =
         matches!(&input.source, AssemblySource::History(rollback_to) if rollback_to == PREVIOUS);
     let origin = match Box::pin(origin::read(&invocation, &run, &mut input)).await? {
         Found::Templates(origin) => *origin,
@@ -85,7 +85,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 
     // `previous` means another run after the next deploy, so a saved plan names the run and its stacks.
     if let Some(rollback) = &origin.rollback {
-        if undoes_last_deploy {
+        if rolls_back_last_deploy {
             given["stacks"] = rollback.names.clone().into();
             if let Some(earlier) = earlier {
                 earlier.check_last_deploy(&rollback.point)?;

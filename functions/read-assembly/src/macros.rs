@@ -145,7 +145,7 @@ async fn expand_stack(
 
         for (uri, url) in next.files_to_include {
             let file = Box::pin(templates::download(invocation, first, &key, &url)).await;
-            let file = file.map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+            let file = file.map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
             included_files.insert(uri, file);
             expanded.has_downloads = true;
         }

@@ -7,7 +7,7 @@ use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
-use cdkd_core::run::documents::adoption::how_to_undo;
+use cdkd_core::run::documents::adoption::how_to_roll_back;
 use cdkd_core::run::selection::Records;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, NextCommand, Result};
@@ -47,7 +47,7 @@ pub(crate) async fn stacks_of_cloudformation(
         let hint = format!(
             "adopt the stack first: {}. To leave it in CloudFormation, name the other stacks and add `--exclusively`; {}",
             NextCommand::adopt([key]),
-            how_to_undo([name.as_str()], key.region.as_str())
+            how_to_roll_back([name.as_str()], key.region.as_str())
         );
         Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
     });

@@ -16,13 +16,13 @@ use cdkd_core::run::Run;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::redeploy::named_revision;
 use cdkd_core::run::rollback::request::Target;
-use cdkd_core::run::rollback::resources::{Given, restorations};
+use cdkd_core::run::rollback::resources::{Given, resources_by_stack};
 use cdkd_core::run::rollback::selection::{RollbackScope, cannot_go_back, check_named};
 use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::rollback::{PREVIOUS, Returning, notice_of_lookups};
 use cdkd_core::run::selection::{Member, Members, Records, RollbackStacks};
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
-use cdkd_core::stack_plan::rollback::resources::Restoration;
+use cdkd_core::stack_plan::rollback::resources::RollbackResources;
 use cdkd_core::state::Record;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
@@ -65,10 +65,10 @@ pub(crate) async fn read_stacks(
     let search = LastDeploy::from_input(input);
     let Target { attempts, point, is_last_deploy } =
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
-    let mut undone_runs = Vec::new();
+    let mut rolled_back_runs = Vec::new();
     if is_last_deploy {
-        undone_runs = attempts.notices();
-        undone_runs.extend(Box::pin(attempts.notice_of_live_release(&named, &log, state)).await?);
+        rolled_back_runs = attempts.notices();
+        rolled_back_runs.extend(Box::pin(attempts.notice_of_live_release(&named, &log, state)).await?);
     }
 
     let (logged_run, summary) = attempts.merged();
@@ -95,15 +95,15 @@ pub(crate) async fn read_stacks(
     for key in stacks.keys() {
         given.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
     }
-    let restorations = restorations(&stacks, &scope.point, &log, &given)?;
-    Box::pin(check_owners(invocation, &stacks, &restorations)).await?;
+    let resources_by_stack = resources_by_stack(&stacks, &scope.point, &log, &given)?;
+    Box::pin(check_owners(invocation, &stacks, &resources_by_stack)).await?;
 
     let mut rollback = RollbackStacks {
         newer: Vec::new(),
-        restorations,
+        resources_by_stack,
         earlier_order: if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() },
         order: attempts.last.1.order(),
-        notices: first_notices(&scope.point, undone_runs),
+        notices: first_notices(&scope.point, rolled_back_runs),
         warnings,
     };
     let (descriptions, members) = describe(&scope, stacks, &mut rollback);
@@ -114,13 +114,13 @@ pub(crate) async fn read_stacks(
     Ok((descriptions, members, Rollback { point, names: stack_names, stacks: rollback }))
 }
 
-/// Returns what a rollback says about itself as a whole. `undone_runs` has a line for each run that it undoes.
-fn first_notices(point: &RollbackPoint, undone_runs: Vec<String>) -> Vec<String> {
+/// Returns what a rollback says about itself as a whole. `rolled_back_runs` has a line for each run that it reverses.
+fn first_notices(point: &RollbackPoint, rolled_back_runs: Vec<String>) -> Vec<String> {
     let when = if point.is_before { "before" } else { "after" };
 
     let mut notices =
         vec![format!("the stacks are rolled back to how they were {when} the run `{}`", point.run)];
-    notices.extend(undone_runs);
+    notices.extend(rolled_back_runs);
     notices.push(
         "resources that later deploys have deleted are recreated, but their data is not restored".to_owned(),
     );
@@ -136,7 +136,7 @@ fn describe(
     let mut descriptions = Descriptions::new();
     let mut members = Members::new();
 
-    for (key, Returning { record, revision, undone }) in stacks {
+    for (key, Returning { record, revision, rolled_back }) in stacks {
         let Some(revision) = revision else {
             rollback.notices.push(format!(
                 "{key} did not exist yet at the point that the rollback returns to, so the \
@@ -160,7 +160,8 @@ fn describe(
         // No revision has the alarms and the expiry of a stack. The entry of the run that has removed it keeps them.
         let mut member = member(scope, &key, &record, revision);
         if comes_back
-            && let Some((_, removal)) = undone.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
+            && let Some((_, removal)) =
+                rolled_back.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
         {
             member.rollback_triggers = removal.rollback_triggers;
             member.expires_at = removal.expires_at.map(Timestamp::from_millis);
@@ -217,7 +218,7 @@ async fn returning(
     history: &History,
 ) -> Result<Part> {
     let revisions = invocation.state.revisions(key);
-    let keys = scope.undone(key, history)?;
+    let keys = scope.rolled_back(key, history)?;
     let Some(first) = keys.first() else { return Ok(Part::AsThen) };
     let revision = async {
         let Some(digest) = RollbackScope::revision(key, first)? else { return Ok(None) };
@@ -229,16 +230,16 @@ async fn returning(
     };
     let reads =
         keys.iter().map(|key| async move { Ok::<_, Error>((key.clone(), revisions.read_entry(key).await?)) });
-    let (revision, undone, tree) = futures::join!(
+    let (revision, rolled_back, tree) = futures::join!(
         revision,
         try_concurrently(IN_FLIGHT, reads),
         invocation.state.records().tree(key, &[])
     );
-    let undone = undone?;
+    let rolled_back = rolled_back?;
     let found = tree?.merged();
     let is_on_record = found.is_some();
     let record = found.unwrap_or_else(|| Record::new(key));
-    if let Some(warning) = scope.exclusion(key, &record, &undone) {
+    if let Some(warning) = scope.exclusion(key, &record, &rolled_back) {
         return Ok(Part::Excluded(warning));
     }
     // This error comes only now, because an excluded stack needs no revision.
@@ -259,7 +260,7 @@ async fn returning(
         let why = "cdkd once managed another stack of that name, and cannot tell whether that stack existed at the time";
         return Ok(Part::Excluded(scope.left_behind(key, why)));
     }
-    Ok(Part::GoesBack(Box::new(Returning { record, revision, undone })))
+    Ok(Part::GoesBack(Box::new(Returning { record, revision, rolled_back })))
 }
 
 /// Whether a stack of this name was deployed before the rollback point. Nothing tells when it was destroyed.
@@ -303,21 +304,25 @@ async fn as_it_is(invocation: &Invocation, key: &RecordKey) -> Result<Option<Ret
     let revisions = invocation.state.revisions(key);
     let Some(record) = tree.merged() else { return Ok(None) };
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
-    Ok((revision.is_some() || record.is_new()).then_some(Returning { record, revision, undone: Vec::new() }))
+    Ok((revision.is_some() || record.is_new()).then_some(Returning {
+        record,
+        revision,
+        rolled_back: Vec::new(),
+    }))
 }
 
 /// Refuses to bring back a stack whose name CloudFormation has by now, or a retained resource that another stack has taken over.
 async fn check_owners(
     invocation: &Invocation,
     stacks: &BTreeMap<RecordKey, Returning>,
-    restorations: &BTreeMap<RecordKey, Restoration>,
+    resources_by_stack: &BTreeMap<RecordKey, RollbackResources>,
 ) -> Result<()> {
     let gone = stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
     let gone: Records = gone.map(|(key, _)| (key.clone(), None)).collect();
     Error::all(owners::stacks_of_cloudformation(invocation, &gone).await?)?;
     let mut wanted = Vec::new();
-    for (key, restoration) in restorations {
-        wanted.extend(restoration.retained.iter().map(|(id, state)| Wanted::retained(key, id, state)));
+    for (key, rollback_resources) in resources_by_stack {
+        wanted.extend(rollback_resources.retained.iter().map(|(id, state)| Wanted::retained(key, id, state)));
     }
     check_unowned(invocation, &wanted).await
 }

@@ -129,8 +129,8 @@ impl<'a> StoredAssembly<'a> {
             return zip.document(path).await;
         }
         let bucket = self.location.bucket();
-        let place = self.location.key_of(path);
-        let object = self.invocation.aws.store.get(bucket, &place).await;
+        let object_key = self.location.key_of(path);
+        let object = self.invocation.aws.store.get(bucket, &object_key).await;
         Ok(object.map_err(|error| unreadable(&self.location, error))?.map(|object| object.body))
     }
 

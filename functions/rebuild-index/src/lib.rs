@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
-use cdkd_aws::store::estate::{DeletedRecords, Read};
+use cdkd_aws::store::catalog::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
@@ -114,7 +114,7 @@ async fn update_region(
     // The other document is updated even if the index cannot be written.
     let deleted = gone(keys, &read);
     let references =
-        invocation.estate.change_references(region, &read, DeletedRecords::These(&deleted)).await;
+        invocation.catalog.change_references(region, &read, DeletedRecords::These(&deleted)).await;
     let lacking = match (indexed, references) {
         (Ok(indexed), Ok(references)) => references.unindexed(region, &indexed),
         (Err(error), _) | (_, Err(error)) => return (read, Err(error)),
@@ -149,7 +149,7 @@ async fn update_index(
 
     let read = match read {
         Some(read) => read,
-        None => invocation.estate.read_extracts(keys.to_vec()).await,
+        None => invocation.catalog.read_extracts(keys.to_vec()).await,
     };
     (read, changed.map(|_| indexed))
 }
@@ -180,14 +180,14 @@ async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation
     invocation.index.change(region, complete).await?;
 
     if !changed.is_empty() || !deleted.is_empty() {
-        invocation.estate.change_references(region, &changed, DeletedRecords::These(&deleted)).await?;
+        invocation.catalog.change_references(region, &changed, DeletedRecords::These(&deleted)).await?;
     }
     Ok(())
 }
 
 /// Reads records, updates their entries in `index`, and returns the records.
 async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocation) -> Vec<Read> {
-    let read = invocation.estate.read_extracts(keys.to_vec()).await;
+    let read = invocation.catalog.read_extracts(keys.to_vec()).await;
     let gone = gone(keys, &read);
 
     // Nobody knows what an unreadable record exports, so its entries stay as they are.
@@ -207,7 +207,7 @@ fn gone(keys: &[RecordKey], read: &[Read]) -> BTreeSet<RecordKey> {
 async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Value> {
     let regions: BTreeSet<Region> = match region {
         Some(region) => BTreeSet::from([region.clone()]),
-        None => invocation.estate.list().await?.regions().into_iter().cloned().collect(),
+        None => invocation.catalog.list().await?.regions().into_iter().cloned().collect(),
     };
 
     let mut rebuilt = Vec::new();
@@ -217,9 +217,9 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
         let changed = invocation
             .index
             .change(&region, async |index| {
-                let listed = invocation.estate.list().await?.records_in_region(&region);
+                let listed = invocation.catalog.list().await?.records_in_region(&region);
                 let keys = listed.into_iter().map(|(key, _)| key).collect();
-                read = invocation.estate.read_extracts(keys).await;
+                read = invocation.catalog.read_extracts(keys).await;
 
                 // Without an unreadable record, the index would lack its exports. A run that imports one of them would then scan all records,
                 // and fail at this one.
@@ -235,7 +235,7 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
             .await?;
 
         let references =
-            invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?.len();
+            invocation.catalog.change_references(&region, &read, DeletedRecords::AllOthers).await?.len();
         rebuilt.push(json!({
             "region": region.as_str(), "exports": exports, "changed": changed, "references": references,
         }));

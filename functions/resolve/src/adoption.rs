@@ -165,5 +165,5 @@ fn unreadable(key: &RecordKey, read: &ResourceRead, why: &str) -> Error {
     );
     Error::new(Code::CannotAdopt, message)
         .hint("run the adoption again; if AWS has denied an action, first allow that action for cdkd's execution role `cdkd-exec`")
-        .place(&TemplateLocation::stack(key.stack.as_str()).at(&read.id))
+        .location(&TemplateLocation::stack(key.stack.as_str()).at(&read.id))
 }

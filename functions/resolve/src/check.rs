@@ -82,8 +82,8 @@ async fn is_busy(invocation: &Invocation, keys: &[RecordKey]) -> Result<bool> {
     let line = Position::folder(&settings.prefix);
     let journals = RecordKey::journals(&settings.prefix);
     // Each lock is looked for by itself, because a listing of all stacks grows with the account.
-    let places: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
-    let locks = each(&places, |place| store.is_listed(&settings.state_bucket, place));
+    let object_keys: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
+    let locks = each(&object_keys, |object_key| store.is_listed(&settings.state_bucket, object_key));
     let (locks, line, journals) = futures::try_join!(
         async { locks.await.into_iter().collect::<Result<Vec<bool>>>() },
         store.list(&settings.state_bucket, &line),

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::references::EstateEffects;
+use cdkd_aws::references::CatalogEffects;
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::address::StackPath;
@@ -17,7 +17,7 @@ use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::StackConfig;
-use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all};
+use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, roll_back, withdraw_all};
 use cdkd_core::run::steps::begin::{Begun, note_first_ownership};
 use cdkd_core::run::steps::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
@@ -33,7 +33,7 @@ pub(crate) struct DeployIntent<'a> {
     pub config: &'a StackConfig,
 }
 
-/// Writes the intent of a deploy, looks at other stacks, and takes the intent back if they forbid it.
+/// Writes the intent of a deploy, looks at other stacks, and rolls the intent back if they forbid it.
 /// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.
 pub(crate) async fn run_handshake(
     invocation: &Invocation,
@@ -103,13 +103,13 @@ impl<'a> Participant<'a> {
         Ok(Reply::Saved { changed, withdrawing })
     }
 
-    async fn take_back(&self) -> Result<Reply> {
+    async fn roll_back(&self) -> Result<Reply> {
         let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
         let mut records = self.records.lock().await;
         let nested = remove_empty_nested(&records.record, &self.found);
         self.session.change(&mut records, nested).await?;
-        let changed = match take_back(&mut records, &self.found, &begun) {
+        let changed = match roll_back(&mut records, &self.found, &begun) {
             RecordAction::Delete => {
                 records.delete().await?;
                 true
@@ -131,13 +131,13 @@ impl<'a> Participant<'a> {
 /// others.
 pub(crate) struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
-    others: EstateEffects<'a>,
+    others: CatalogEffects<'a>,
     has_failed_save: Cell<bool>,
 }
 
 impl<'a> HandshakeEffects<'a> {
     pub fn new(invocation: &'a Invocation, participants: Vec<Participant<'a>>) -> Self {
-        Self { participants, others: EstateEffects::new(invocation), has_failed_save: Cell::new(false) }
+        Self { participants, others: CatalogEffects::new(invocation), has_failed_save: Cell::new(false) }
     }
 
     fn participant(&self, key: &RecordKey) -> Result<&Participant<'a>> {
@@ -161,7 +161,7 @@ impl EffectHandler for HandshakeEffects<'_> {
                     let participant = self.participant(&key)?;
                     let saved = match draft {
                         Draft::Intent => participant.write().await,
-                        Draft::Found => participant.take_back().await,
+                        Draft::Found => participant.roll_back().await,
                     };
                     saved.inspect_err(|_| self.has_failed_save.set(true))
                 }

@@ -43,7 +43,7 @@ pub(crate) async fn refuse(invocation: &Invocation, plan: &RunPlan<'_>) -> Resul
                 let app = lost.last_written.as_ref().and_then(|record| record.deploy()?.app);
                 app.is_some_and(|app| apps.contains(app.name.as_str()))
             };
-            let missing = lost_records.missing_in(region, &invocation.estate.list().await?).await?;
+            let missing = lost_records.missing_in(region, &invocation.catalog.list().await?).await?;
             missing.iter().find(is_of_app).map_or(Ok(()), |lost| Err(lost.to_error()))?;
         }
     }

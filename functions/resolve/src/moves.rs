@@ -31,7 +31,7 @@ pub(crate) async fn decide(
 ) -> Result<Moves> {
     let wanted = &task.requests.moves;
     let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
-    let goes_back = stacks.iter().any(|stack| stack.restoration().is_some());
+    let goes_back = stacks.iter().any(|stack| stack.rollback_resources().is_some());
     // These runs search even if nobody has asked for moves, so that they can offer them.
     let makes_offers = run.dry_run || task.guards.stops_to_ask;
     if !makes_offers && !is_unfinished && !goes_back && *wanted == MoveResources::default() {

@@ -95,7 +95,7 @@ pub(crate) async fn deploy(
         }
     }
 
-    // A stack without its assets is going to fail, so that early creates would only have to be undone.
+    // A stack without its assets is going to fail, so that early creates would only have to be rolled back.
     if may_start_early && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME)) {
         early::choose(&plan, &mut prepared)?;
     }

@@ -98,9 +98,9 @@ pub(crate) async fn stack(
         note_deploy(root, false, &stack_id);
     }
 
-    // A rollback cannot take back a retained resource that somebody has deleted since.
-    if let Some(restoration) = &mut inputs.config.restoration {
-        Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
+    // A rollback cannot reuse a retained resource that somebody has deleted since.
+    if let Some(rollback_resources) = &mut inputs.config.rollback_resources {
+        Box::pin(retained::forget_deleted(invocation, &key, rollback_resources)).await;
     }
 
     // The parameters get their values. The record has those of the last deploy.

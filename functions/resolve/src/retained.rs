@@ -1,4 +1,4 @@
-//! Finds out which resources that have left the records a plan can take back, and which it would leave behind.
+//! Finds out which resources that have left the records a plan can reuse, and which it would leave behind.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::owners::{Wanted, check_not_in_cloudformation, check_unowned};
@@ -7,7 +7,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::stack_plan::Plan;
-use cdkd_core::stack_plan::rollback::resources::{Earlier, Restoration};
+use cdkd_core::stack_plan::rollback::resources::{Earlier, RollbackResources};
 use cdkd_core::stack_plan::rollback::retained::{
     RetainedInAws, RetainedResources, is_on_record, predecessors, retained_under,
 };
@@ -16,11 +16,15 @@ use cdkd_core::{Code, Result};
 
 use crate::each;
 
-/// Takes the retained resources out of a restoration that have been deleted since. If a read fails, the apply finds out.
-pub(crate) async fn forget_deleted(invocation: &Invocation, key: &RecordKey, restoration: &mut Restoration) {
-    let retained: Vec<&ResourceState> = restoration.retained.values().collect();
+/// Takes the retained resources out of the rollback resources that have been deleted since. If a read fails, the apply finds out.
+pub(crate) async fn forget_deleted(
+    invocation: &Invocation,
+    key: &RecordKey,
+    rollback_resources: &mut RollbackResources,
+) {
+    let retained: Vec<&ResourceState> = rollback_resources.retained.values().collect();
     let mut gone = each(&retained, |state| is_gone(invocation, key, state)).await.into_iter();
-    restoration.retained.retain(|_, _| gone.next() != Some(true));
+    rollback_resources.retained.retain(|_, _| gone.next() != Some(true));
 }
 
 async fn is_gone(invocation: &Invocation, key: &RecordKey, state: &ResourceState) -> bool {
@@ -52,7 +56,7 @@ pub(crate) async fn find(
     let mut new_stores = Vec::new();
     let mut unused = RetainedResources::new();
     // A rollback knows by itself which resources return.
-    if stack.restoration().is_none() {
+    if stack.rollback_resources().is_none() {
         unused = plan.unused_stores(&stack.record);
         new_stores = plan.new_stores();
     }
@@ -72,7 +76,7 @@ pub(crate) async fn find(
             continue;
         }
         match check_unowned(invocation, &[Wanted::retained(key, &address, &state)]).await {
-            Ok(()) => drop(found.to_take_back.insert(address, state)),
+            Ok(()) => drop(found.to_reuse.insert(address, state)),
             // The resource may yet get another name. Otherwise its create fails.
             Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
             Err(error) => return Err(error),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use cdkd_aws::clients::{alarms, reviewer};
 use cdkd_aws::references::View;
-use cdkd_aws::store::estate::RegionReferences;
+use cdkd_aws::store::catalog::RegionReferences;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::single_resource_stack;

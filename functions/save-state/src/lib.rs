@@ -9,12 +9,12 @@
 //! | `wave` | returns the stacks of a large run that have their turn next |
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
-//! | `awaitConsumers` | lets a stack that has failed wait until later ones have undone their early creates |
+//! | `awaitConsumers` | lets a stack that has failed wait until later ones have rolled back their early creates |
 //! | `signalProducers` | tells those that wait so whether anything is left of a stack |
 //! | `publish` | makes the outputs of a stack visible after its apply |
 //! | `stage` | shows them only to the stacks of the run, because that watches alarms |
 //! | `watch` | looks at the alarms of a deploy |
-//! | `moveBack` | takes the moves back after an alarm |
+//! | `moveBack` | rolls the moves back after an alarm |
 //! | `publishStaged` | makes the outputs of all staged stacks visible |
 //! | `commit` | saves the record and the template of a stack, and unlocks it |
 //! | `abort` | records the actual state of one stack or of all, unlocks, and returns the error of the execution |
@@ -134,7 +134,9 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
     match payload {
         // The run waits in line, and locks its stacks.
-        Payload::ReservePlace(place) => respond_empty(locking::line::reserve_place(invocation, place).await),
+        Payload::ReservePlace(position) => {
+            respond_empty(locking::line::reserve_position(invocation, position).await)
+        }
         Payload::JoinLine { run, stacks, started } => {
             let line = Line::read(invocation, Position { started, execution: run.execution.clone() }).await?;
             let is_behind = line.join(invocation, &run, stacks.iter().map(StackRef::key).collect()).await?;
@@ -168,7 +170,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
         }
         Payload::Watch(payload) => respond(&Box::pin(alarm_monitoring::watch(payload, invocation)).await?),
         Payload::MoveBack { run, stacks } => {
-            respond_empty(Box::pin(moves::take_back(invocation, &run, &stacks)).await)
+            respond_empty(Box::pin(moves::move_back(invocation, &run, &stacks)).await)
         }
         Payload::PublishStaged { run, stacks } => {
             respond_empty(stage::publish_all(invocation, &run, &stacks).await)

@@ -254,13 +254,15 @@ impl<'d> Documents<'d> {
             let earlier = objects_of_earlier_deploys(
                 templates.iter().map(|object| (object.key.as_str(), object.modified)),
             );
-            let places =
-                templates.into_iter().map(|object| object.key).filter(|place| !earlier.contains(place));
+            let object_keys = templates
+                .into_iter()
+                .map(|object| object.key)
+                .filter(|object_key| !earlier.contains(object_key));
 
-            for place in places.chain([key.state(&settings.prefix)]) {
-                let Some(object) = store.get(&settings.state_bucket, &place).await? else { continue };
+            for object_key in object_keys.chain([key.state(&settings.prefix)]) {
+                let Some(object) = store.get(&settings.state_bucket, &object_key).await? else { continue };
                 let stored = StoredObject {
-                    key: place,
+                    key: object_key,
                     version: object.version,
                     etag: object.etag,
                     size: 0,

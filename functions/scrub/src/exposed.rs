@@ -97,7 +97,7 @@ async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Sec
         let response = Response {
             state: &state,
             used: &uses_of_exposed(&records.record, &state),
-            place: KeptResponse { call: "", store: state.attribute_store().unwrap_or(&new_store) },
+            kept_response: KeptResponse { call: "", store: state.attribute_store().unwrap_or(&new_store) },
             execution: &run.execution,
         };
 

@@ -125,10 +125,10 @@ async fn remember(
             index_versions(invocation, region).await?
         };
 
-        let place = clean::place(&invocation.settings.prefix, region);
+        let object_key = clean::object_key(&invocation.settings.prefix, region);
         invocation
             .state
-            .change_derived(&place, async |body| {
+            .change_derived(&object_key, async |body| {
                 let known = body.and_then(|body| CleanStacks::parse(body, region));
                 let mut clean = known.clone().unwrap_or_default();
                 for one in &examined {

@@ -88,8 +88,8 @@ async fn clean_stacks(
     let settings = &invocation.settings;
     let mut clean = BTreeMap::new();
     for region in regions {
-        let place = clean::place(&settings.prefix, &region);
-        let found = invocation.aws.store.get(&settings.state_bucket, &place).await?;
+        let object_key = clean::object_key(&settings.prefix, &region);
+        let found = invocation.aws.store.get(&settings.state_bucket, &object_key).await?;
         let stacks = found.and_then(|object| CleanStacks::parse(&object.body, &region));
         clean.insert(region, stacks.unwrap_or_default());
     }

@@ -71,16 +71,17 @@ async fn current_documents(invocation: &Invocation, root: &RecordKey) -> Result<
     let settings = &invocation.settings;
 
     let listed = store.list(&settings.state_bucket, &root.templates(&settings.prefix)).await?;
-    let mut places: Vec<String> = listed.into_iter().map(|object| object.key).collect();
-    places.retain(|place| matches!(Kind::classify(place, &settings.prefix), Some(Kind::Revision(_))));
+    let mut object_keys: Vec<String> = listed.into_iter().map(|object| object.key).collect();
+    object_keys
+        .retain(|object_key| matches!(Kind::classify(object_key, &settings.prefix), Some(Kind::Revision(_))));
     for key in invocation.state.records().nested(root).await?.iter().chain([root]) {
-        places.extend([key.state(&settings.prefix), key.kept_template(&settings.prefix)]);
+        object_keys.extend([key.state(&settings.prefix), key.kept_template(&settings.prefix)]);
     }
 
     let mut documents = Vec::new();
-    for place in places {
-        if let Some(object) = store.get(&settings.state_bucket, &place).await? {
-            documents.push((place, object.body));
+    for object_key in object_keys {
+        if let Some(object) = store.get(&settings.state_bucket, &object_key).await? {
+            documents.push((object_key, object.body));
         }
     }
     Ok(documents)

@@ -148,16 +148,16 @@ async fn remove_revision(
 async fn overwrite(
     invocation: &Invocation,
     bucket: &str,
-    place: &str,
+    object_key: &str,
     read: Object,
     body: Vec<u8>,
 ) -> Result<Option<String>> {
-    match invocation.aws.store.put(bucket, place, body, Condition::Matches(&read.etag)).await? {
+    match invocation.aws.store.put(bucket, object_key, body, Condition::Matches(&read.etag)).await? {
         Written::Yes(_) => Ok(read.version),
         Written::Lost | Written::Gone => Err(Error::new(
             Code::StateConflict,
             format!(
-                "the secrets in `{place}` were not removed, because something else changed \
+                "the secrets in `{object_key}` were not removed, because something else changed \
                 the file during the scrub"
             ),
         )

@@ -91,8 +91,8 @@ async fn check_holders(
         records.insert(path.to_owned(), record.clone());
     }
 
-    let removed = destroy_intent(producer, &records, &Retained::default()).removed;
-    view.dependents(producer, &removed).await?.refuse(producer)
+    let deleted = destroy_intent(producer, &records, &Retained::default()).deleted;
+    view.dependents(producer, &deleted).await?.refuse(producer)
 }
 
 /// Returns warnings about names that are not on record, because a misspelt name has no consumers either.

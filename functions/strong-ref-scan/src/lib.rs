@@ -65,8 +65,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             graph::graph(&invocation, format.as_deref()).await?
         }
         Payload::Lost { action: Lost::Lost } => {
-            let estate = invocation.estate.list().await?;
-            let lost = Box::pin(invocation.state.lost_records().all(&estate)).await?;
+            let catalog = invocation.catalog.list().await?;
+            let lost = Box::pin(invocation.state.lost_records().all(&catalog)).await?;
             json!({ "lost": lost.iter().map(LossReport::from).collect::<Vec<_>>() })
         }
         Payload::Scan { stack, region, exports } => {

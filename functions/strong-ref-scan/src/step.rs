@@ -79,10 +79,10 @@ async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<
     }
     let records = invocation.state.records();
     let Some(own) = records.tree(&plan.key, &[]).await?.merged() else { return Ok(()) };
-    let removed = all_deletes(plan, &own);
+    let deleted = all_deletes(plan, &own);
     for users in all_users {
         if let Some(record) = records.tree(&users.key, &[]).await?.merged() {
-            users.check(&record, &plan.key, &removed)?;
+            users.check(&record, &plan.key, &deleted)?;
         }
     }
     Ok(())
@@ -96,15 +96,15 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         return Ok(());
     }
     let record = invocation.state.records().tree(key, &[]).await?.merged();
-    let Some(removed) =
+    let Some(deleted) =
         record.map(|record| exposed_deletes(plan, &record)).filter(|deletes| !deletes.is_empty())
     else {
         return Ok(());
     };
     documents.recall_locks().await;
-    let mut found = View::new(invocation).dependents(key, &removed).await?;
+    let mut found = View::new(invocation).dependents(key, &deleted).await?;
     if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
-        // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a circle.
+        // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a cycle.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
     }

@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_does_not_matter_and_rights_are_kept() {
+    fn order_does_not_matter_and_permissions_are_kept() {
         let one = Archive::default().executable("bootstrap", b"#!".to_vec()).file("a", vec![0; 1000]);
         let two = Archive::default().file("a", vec![0; 1000]).executable("bootstrap", b"#!".to_vec());
         let bytes = one.zip(9).unwrap();

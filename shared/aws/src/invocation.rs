@@ -11,7 +11,7 @@ use crate::references::cloudformation::CloudFormation;
 use crate::references::index::IndexStore;
 use crate::secrets::LookupService;
 use crate::settings::{Settings, time_left};
-use crate::store::estate::EstateStore;
+use crate::store::catalog::CatalogStore;
 use crate::store::run::RunsBucket;
 use crate::store::state::StateBucket;
 
@@ -25,7 +25,7 @@ pub struct Invocation {
     pub deadline: Timestamp,
     pub request_id: String,
     pub state: StateBucket,
-    pub estate: EstateStore,
+    pub catalog: CatalogStore,
     pub index: IndexStore,
     pub runs: RunsBucket,
     pub assets: AssetStorage,
@@ -39,14 +39,14 @@ impl Invocation {
         let clients = || Rc::clone(&aws);
         let shared = || Rc::clone(&settings);
         let state = StateBucket { aws: clients(), settings: shared() };
-        let estate = EstateStore { aws: clients(), settings: shared(), state: state.clone() };
+        let catalog = CatalogStore { aws: clients(), settings: shared(), state: state.clone() };
         let runs = RunsBucket { aws: clients(), settings: shared(), read_ahead: Rc::default() };
         Self {
             index: IndexStore {
                 aws: clients(),
                 settings: shared(),
                 state: state.clone(),
-                estate: estate.clone(),
+                catalog: catalog.clone(),
             },
             assets: AssetStorage { aws: clients(), settings: shared() },
             garbage: GarbageStore { aws: clients(), settings: shared(), state: state.clone(), deadline },
@@ -57,7 +57,7 @@ impl Invocation {
             deadline,
             request_id,
             state,
-            estate,
+            catalog,
             runs,
         }
     }

@@ -9,7 +9,7 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 impl Client {
-    /// Asks an execution of `cdkd-deploy` to start nothing more, and to undo what it has not published. It fails with `Cancelled`,
+    /// Asks an execution of `cdkd-deploy` to start nothing more, and to roll back what it has not published. It fails with `Cancelled`,
     /// unless it is through before it notices.
     ///
     /// # Errors

@@ -52,11 +52,11 @@ impl Error {
     pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
         let errors = stacks.iter().filter_map(|result| Some((result.summary.key(), result.error.as_ref()?)));
         // A stack that an alarm or a cancellation has rolled back has no failure of its own.
-        let is_undone = |error: &Cause| {
+        let is_rolled_back = |error: &Cause| {
             ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
                 && !error.details.contains_key("rollback")
         };
-        let errors: Vec<_> = errors.filter(|(_, error)| !is_undone(error)).collect();
+        let errors: Vec<_> = errors.filter(|(_, error)| !is_rolled_back(error)).collect();
         let is_other = |(key, error): &&(RecordKey, &Cause)| {
             let is_of_stack = self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
             (errors.len() > 1 || ["AlarmTriggered", "Cancelled"].contains(&self.code.as_str()))

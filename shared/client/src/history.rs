@@ -95,7 +95,7 @@ impl LogReader for StoredLog<'_> {
 }
 
 impl Client {
-    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks, and the incomplete ones directly
+    /// Returns the value of `rollbackTo` that rolls back the last deploy of any of these stacks, and the incomplete ones directly
     /// before it. `stacks` are their names in AWS.
     ///
     /// # Errors
@@ -200,7 +200,7 @@ impl Client {
     }
 
     async fn summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
-        let body = self.listed_object(storage, &run.place).await?;
+        let body = self.listed_object(storage, &run.object_key).await?;
         let gone = || {
             Error::with_code(
                 Code::PlanOutdated,
@@ -221,9 +221,9 @@ impl Client {
         stack: &RecordKey,
         key: &EntryKey,
     ) -> Result<Option<StoredEntry>> {
-        let place = key.place(stack, &storage.prefix);
-        let Some(body) = self.listed_object(storage, &place).await? else { return Ok(None) };
-        Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{place}`"), "delete it"))?))
+        let object_key = key.object_key(stack, &storage.prefix);
+        let Some(body) = self.listed_object(storage, &object_key).await? else { return Ok(None) };
+        Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{object_key}`"), "delete it"))?))
     }
 
     /// Returns the newest runs that were to change those of the `wanted` stacks which have no history, the last one first. A destroy
@@ -285,7 +285,8 @@ impl Client {
         }
         found.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
         let read = async |(stack, key, next): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
-            let Some(StoredEntry { entry, is_undone, .. }) = self.stored_entry(storage, stack, key).await?
+            let Some(StoredEntry { entry, is_rolled_back, .. }) =
+                self.stored_entry(storage, stack, key).await?
             else {
                 return Ok(None);
             };
@@ -304,7 +305,7 @@ impl Client {
             let is_published = after.clone().filter(|before| *before != Before::New)
                 == entry.revision.clone().map(Before::Revision)
                 || after == Some(Before::Other);
-            let status = if is_published && !is_undone { status } else { EntryStatus::Unpublished };
+            let status = if is_published && !is_rolled_back { status } else { EntryStatus::Unpublished };
             Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
         };
         let items: Vec<_> = stream::iter(found).take(most).map(read).buffered(READS).try_collect().await?;

@@ -180,7 +180,7 @@ impl Client {
     /// a line whenever there is something new.
     ///
     /// # Errors
-    /// Fails with `UnknownParameter`, or with `InstallationFailed` and the reasons of CloudFormation, which undoes its changes.
+    /// Fails with `UnknownParameter`, or with `InstallationFailed` and the reasons of CloudFormation, which rolls back its changes.
     pub async fn install(
         &self,
         package: &Package,

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_cloudformation::Client as CloudFormation;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::proxy;
-use cdkd_core::references::unadopted::Remains;
+use cdkd_core::references::unadopted::UnadoptedResources;
 use cdkd_core::release;
 use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::state::{Import, Record};
@@ -86,7 +86,7 @@ impl Client {
         let mut records = self.records(root).await?;
         let stack = self.released(&root.region, root.stack.as_str());
         if stack.is_being_adopted().await? {
-            return stack.check_undoing(root, &records).await.map(|()| Vec::new());
+            return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
         let is_forgotten = match records.get("") {
             // The run that forgets the stack was stopped before it could delete the record.
@@ -114,7 +114,7 @@ impl Client {
         let mut found = Vec::new();
         let mut observed = BTreeMap::new();
         for (path, record) in &mut records {
-            self.compare_remains(&root.region, record).await?;
+            self.compare_unadopted(&root.region, record).await?;
             observed.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
         }
         if !observed.get("").is_some_and(|observed| observed.keeps_stack_id) {
@@ -134,16 +134,16 @@ impl Client {
     }
 
     /// Compares the resources that have remained in a stack of CloudFormation with what its record says about them.
-    async fn compare_remains(&self, region: &Region, record: &mut Record) -> Result<()> {
+    async fn compare_unadopted(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
         let Some(name) = stack_id.split('/').nth(1) else { return Ok(()) };
         let stack = self.released(region, name);
         let exists =
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
         let template = if exists { stack.template().await? } else { None };
-        let remains = template.as_ref().map(Remains::from_template).unwrap_or_default();
-        remains.correct(name, record);
-        Ok(remains.check_release(name, record)?)
+        let unadopted = template.as_ref().map(UnadoptedResources::from_template).unwrap_or_default();
+        unadopted.correct(name, record);
+        Ok(unadopted.check_release(name, record)?)
     }
 
     /// Returns the exports of those of the stacks that cdkd has on record.
@@ -192,7 +192,7 @@ impl Client {
                         && stack.wait_until_idle().await?.is_some()
                         && stack.deployed().await?.is_some()
                     {
-                        stack.undo_import().await?;
+                        stack.roll_back_import().await?;
                     }
                 }
                 return imported;
@@ -316,7 +316,7 @@ impl Client {
                 .hint("delete that CloudFormation stack once no other stack uses its outputs"));
         }
         if template.as_ref().is_some_and(is_being_adopted) {
-            return Box::pin(stack.undo_adoption()).await.map(|()| Vec::new());
+            return Box::pin(stack.roll_back_adoption()).await.map(|()| Vec::new());
         }
         // A stack without this metadata has its template already.
         let deployed = template.as_ref().and_then(Deployed::from_template).unwrap_or_default();

@@ -17,7 +17,7 @@ struct Search<'s> {
     secret: SecretSearch,
     /// What was written before this time, in seconds since 1970, is left out.
     since: i64,
-    places: Vec<String>,
+    locations: Vec<String>,
 }
 
 impl Client {
@@ -27,7 +27,8 @@ impl Client {
     /// # Errors
     /// Fails if one of them cannot be read.
     pub async fn places_with(&self, text: &str, since: i64) -> Result<Vec<String>> {
-        let mut search = Search { client: self, secret: SecretSearch::new(text), since, places: Vec::new() };
+        let mut search =
+            Search { client: self, secret: SecretSearch::new(text), since, locations: Vec::new() };
         let state = self.state_storage().await?;
         search.bucket(&state.s3, &state.bucket, &state.prefix).await?;
         search.bucket(&self.s3, &self.bucket("runs"), "").await?;
@@ -41,7 +42,7 @@ impl Client {
         for prefix in LOG_GROUPS {
             search.logs(prefix).await?;
         }
-        Ok(search.places)
+        Ok(search.locations)
     }
 }
 
@@ -75,7 +76,7 @@ impl Search<'_> {
                     )
                 })?;
                 if self.secret.is_in(body.into_bytes()) {
-                    self.places.push(format!("s3://{bucket}/{key}"));
+                    self.locations.push(format!("s3://{bucket}/{key}"));
                 }
             }
             if page.is_truncated() != Some(true) {
@@ -106,9 +107,9 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn note(&mut self, pages: &[Value], place: String) {
+    fn note(&mut self, pages: &[Value], location: String) {
         if pages.iter().any(|page| self.secret.is_in(page.to_string())) {
-            self.places.push(place);
+            self.locations.push(location);
         }
     }
 

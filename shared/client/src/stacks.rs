@@ -229,8 +229,8 @@ impl Client {
         let storage = self.state_storage().await?;
         let mut objects = BTreeMap::new();
         let source = RevisionSource::from_records(root, &storage.prefix, records.iter());
-        for place in source.places() {
-            objects.extend(self.listed_object(&storage, &place).await?.map(|body| (place, body)));
+        for object_key in source.object_keys() {
+            objects.extend(self.listed_object(&storage, &object_key).await?.map(|body| (object_key, body)));
         }
         Ok(source.read(&objects))
     }
@@ -242,10 +242,10 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn own_asset_storage(&self, log: &dyn Fn(&str)) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
-        self.each_record(|place, _, body| match serde_json::from_slice(body) {
+        self.each_record(|object_key, _, body| match serde_json::from_slice(body) {
             Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
             Err(_) => log(&format!(
-                "The state file `{place}` is not JSON, so cdkd cannot tell which asset bucket and \
+                "The state file `{object_key}` is not JSON, so cdkd cannot tell which asset bucket and \
                 repository its stack uses."
             )),
         })
@@ -303,12 +303,13 @@ impl Client {
     ) -> Result<()> {
         let storage = &self.state_storage().await?;
         let objects = self.times(storage, &format!("{}/", storage.prefix)).await?;
-        let read = |place| async move { (place, self.listed_object(storage, place).await) };
-        let places = objects.keys().map(String::as_str).filter(|place| place.ends_with("/state.json"));
-        let mut records = stream::iter(places).map(read).buffered(READS);
-        while let Some((place, body)) = records.next().await {
+        let read = |object_key| async move { (object_key, self.listed_object(storage, object_key).await) };
+        let object_keys =
+            objects.keys().map(String::as_str).filter(|object_key| object_key.ends_with("/state.json"));
+        let mut records = stream::iter(object_keys).map(read).buffered(READS);
+        while let Some((object_key, body)) = records.next().await {
             if let Some(body) = body? {
-                visit(place, stack_of(&storage.prefix, place), &body);
+                visit(object_key, stack_of(&storage.prefix, object_key), &body);
             }
         }
         Ok(())
@@ -384,8 +385,8 @@ fn not_found(message: String) -> Error {
 }
 
 /// Returns the stack whose record or lock is at a place. A stack that is deployed for the first time may have only a lock.
-fn stack_of(prefix: &str, place: &str) -> Option<RecordKey> {
-    match place.strip_prefix(prefix)?.strip_prefix('/')?.split('/').collect::<Vec<_>>().as_slice() {
+fn stack_of(prefix: &str, object_key: &str) -> Option<RecordKey> {
+    match object_key.strip_prefix(prefix)?.strip_prefix('/')?.split('/').collect::<Vec<_>>().as_slice() {
         [stack, region, "state.json" | "lock.json"] => RecordKey::parse(stack, region).ok(),
         _ => None,
     }
@@ -397,7 +398,7 @@ fn stacks_from_object_keys(
     records: &BTreeMap<String, i64>,
     templates: &BTreeMap<String, i64>,
 ) -> Vec<DeployedStack> {
-    let keys = records.keys().filter_map(|place| stack_of(prefix, place));
+    let keys = records.keys().filter_map(|object_key| stack_of(prefix, object_key));
     let keys: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
     let histories = history::from_object_keys(templates.keys().map(String::as_str), prefix);
     let stacks = keys.into_iter().map(|key| {

@@ -8,9 +8,10 @@ use serde_json::Value;
 use crate::address::ResourceAddress;
 use crate::assembly::input::DeployInput;
 use crate::digest::Digest;
-use crate::name::PhysicalId;
+use crate::error::{Error, TemplateLocation};
+use crate::name::{PhysicalId, RecordKey};
 use crate::release::Deployed;
-use crate::revision::history::RunKind;
+use crate::revision::history::{EntryKey, RunKind};
 use crate::run::rollback::target::NamedStacks;
 use crate::state::{Deploy, Record, ResourceState};
 use crate::timestamp::Timestamp;
@@ -62,7 +63,32 @@ impl Secret {
     }
 }
 
+impl Error {
+    #[deprecated = "use `location`"]
+    #[must_use]
+    pub fn place(self, location: &TemplateLocation) -> Self {
+        self.location(location)
+    }
+}
+
+impl EntryKey {
+    #[deprecated = "use `object_key`"]
+    pub fn place(&self, stack: &RecordKey, prefix: &str) -> String {
+        self.object_key(stack, prefix)
+    }
+}
+
 impl ResourceState {
+    #[deprecated = "use `failed_rollback`"]
+    pub fn failed_undo(&self) -> Option<&str> {
+        self.failed_rollback()
+    }
+
+    #[deprecated = "use `note_failed_rollback`"]
+    pub fn note_failed_undo(&mut self, nonce: &str) {
+        self.note_failed_rollback(nonce);
+    }
+
     /// Returns [`Self::id`] as a text.
     pub fn physical_id(&self) -> &str {
         self.id()

@@ -335,7 +335,7 @@ struct Inner {
     message: String,
     hint: Option<String>,
     details: Map<String, Value>,
-    place: Option<TemplateLocation>,
+    location: Option<TemplateLocation>,
     /// The errors that this one combines; empty for a single error. A combined error never contains another
     /// combined one.
     combined: Vec<Error>,
@@ -373,20 +373,20 @@ impl Cause {
 impl From<&Error> for Cause {
     fn from(error: &Error) -> Self {
         let mut details = error.0.details.clone();
-        if let Some(place) = &error.0.place {
-            if let Some(stack) = &place.stack {
+        if let Some(location) = &error.0.location {
+            if let Some(stack) = &location.stack {
                 details.entry("stack").or_insert_with(|| json!(stack));
             }
-            if let Some(logical_id) = &place.logical_id {
+            if let Some(logical_id) = &location.logical_id {
                 details.entry("logicalId").or_insert_with(|| json!(logical_id));
             }
-            if !place.path.is_empty() {
-                details.entry("path").or_insert_with(|| json!(place.path.join(".")));
+            if !location.path.is_empty() {
+                details.entry("path").or_insert_with(|| json!(location.path.join(".")));
             }
         }
         Self {
             code: error.0.code.name().to_owned(),
-            message: error.message_with_place(),
+            message: error.message_with_location(),
             hint: error.shown_hint().map(str::to_owned),
             details,
         }
@@ -405,7 +405,7 @@ impl Error {
             message: message.into(),
             hint: None,
             details: Map::new(),
-            place: None,
+            location: None,
             combined: Vec::new(),
             hint_destroys_consumers: false,
         }))
@@ -450,21 +450,21 @@ impl Error {
         self
     }
 
-    /// Says where in the user's documents the error is. What an inner layer has said about the place is kept.
+    /// Says where in the user's documents the error is. What an inner layer has said about the location is kept.
     #[must_use]
-    pub fn place(mut self, place: &TemplateLocation) -> Self {
+    pub fn location(mut self, location: &TemplateLocation) -> Self {
         if !self.0.combined.is_empty() {
             let combined = std::mem::take(&mut self.0.combined);
-            self.set_combined(combined.into_iter().map(|error| error.place(place)).collect());
+            self.set_combined(combined.into_iter().map(|error| error.location(location)).collect());
         }
-        match &mut self.0.place {
-            None => self.0.place = Some(place.clone()),
+        match &mut self.0.location {
+            None => self.0.location = Some(location.clone()),
             Some(inner) => {
                 if inner.stack.is_none() {
-                    inner.stack.clone_from(&place.stack);
+                    inner.stack.clone_from(&location.stack);
                 }
                 if inner.logical_id.is_none() {
-                    inner.logical_id.clone_from(&place.logical_id);
+                    inner.logical_id.clone_from(&location.logical_id);
                 }
             }
         }
@@ -510,7 +510,7 @@ impl Error {
     }
 
     pub fn where_(&self) -> Option<&TemplateLocation> {
-        self.0.place.as_ref()
+        self.0.location.as_ref()
     }
 
     /// Returns the [`Cause`] as JSON: `{code, message, hint, details}`.
@@ -552,7 +552,7 @@ impl Error {
         let Some(first) = flat.first().cloned() else { return Ok(()) };
         let mut error = Error::new(first.code(), String::new());
         error.0.hint = first.0.hint;
-        error.0.place = first.0.place.map(|place| TemplateLocation { path: Vec::new(), ..place });
+        error.0.location = first.0.location.map(|location| TemplateLocation { path: Vec::new(), ..location });
         error.set_combined(flat);
         Err(error)
     }
@@ -583,7 +583,7 @@ impl Error {
     }
 
     fn set_combined(&mut self, combined: Vec<Error>) {
-        let first = combined.first().map(Self::message_with_place).unwrap_or_default();
+        let first = combined.first().map(Self::message_with_location).unwrap_or_default();
         self.0.message = format!("{first} (and {} more)", combined.len().saturating_sub(1));
         self.0.details.insert("errors".into(), combined.iter().map(Self::cause).collect());
         self.0.combined = combined;
@@ -593,11 +593,13 @@ impl Error {
         self.hint_text().or(self.code().default_hint())
     }
 
-    fn message_with_place(&self) -> String {
-        match &self.0.place {
+    fn message_with_location(&self) -> String {
+        match &self.0.location {
             // The message of a combined error already contains the place of its first error.
             _ if !self.0.combined.is_empty() => self.0.message.clone(),
-            Some(place) if place != &TemplateLocation::default() => format!("{} ({place})", self.0.message),
+            Some(location) if location != &TemplateLocation::default() => {
+                format!("{} ({location})", self.0.message)
+            }
             _ => self.0.message.clone(),
         }
     }
@@ -605,7 +607,7 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.0.code.name(), self.message_with_place())?;
+        write!(f, "{}: {}", self.0.code.name(), self.message_with_location())?;
         if let Some(hint) = self.shown_hint() {
             write!(f, "\nhint: {hint}")?;
         }
@@ -635,10 +637,10 @@ mod tests {
 
     #[test]
     fn a_cause_says_what_happened_to_whom_and_how_to_fix_it() {
-        let place = TemplateLocation::stack("Web").at("Queue").down("Resources").down("Queue");
+        let location = TemplateLocation::stack("Web").at("Queue").down("Resources").down("Queue");
         let error = Error::new(Code::UnresolvedReference, "`Ref` names `Topicc`, which the template lacks")
             .hint("did you mean `Topic`?")
-            .place(&place);
+            .location(&location);
         let cause = error.cause();
         assert_eq!(
             cause,

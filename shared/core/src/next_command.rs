@@ -170,12 +170,12 @@ impl NextCommand {
         Self::new("resources").with_stacks([stack]).with_switch("--verbose")
     }
 
-    /// Undoes the last deploy of the stacks.
+    /// Rolls back the last deploy of the stacks.
     pub fn rollback<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>) -> Self {
         Self::new("rollback").with_stacks(stacks)
     }
 
-    /// Takes stacks back to a point such as `RUN~1`. Without stacks it means all that the run has had, and so it does for too many to name.
+    /// Rolls stacks back to a point such as `RUN~1`. Without stacks it means all that the run has had, and so it does for too many to name.
     pub fn rollback_to<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, point: &str) -> Self {
         const MOST_NAMED: usize = 20;
 

@@ -27,7 +27,7 @@ pub enum Safeguard {
     ReplaceAsPlanned,
     /// A replacement that was not certain looks for consumers.
     ScanBeforeReplacement,
-    /// An update that has failed half way is undone.
+    /// An update that has failed half way is rolled back.
     UndoFailedUpdates,
     /// What a failed delete has left is read before it is used.
     DoubtFailedDeletes,

@@ -54,8 +54,9 @@ fn describe(events: &Value) -> Option<String> {
 }
 
 fn describe_error(event: &Value) -> String {
-    let place = event["ValidationPath"].as_str().or(event["LogicalResourceId"].as_str()).unwrap_or_default();
-    format!("{} (at {place})", event["ValidationStatusReason"].as_str().unwrap_or_default())
+    let location =
+        event["ValidationPath"].as_str().or(event["LogicalResourceId"].as_str()).unwrap_or_default();
+    format!("{} (at {location})", event["ValidationStatusReason"].as_str().unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -31,11 +31,11 @@ pub async fn put(
     let bucket = &invocation.settings.state_bucket;
     let change = &change;
     let puts = numbers.map(|number| async move {
-        let place = key(number)?.state(&invocation.settings.prefix);
+        let object_key = key(number)?.state(&invocation.settings.prefix);
         let mut record = record(number, stamp);
         change(number, &mut record);
         let body = serde_json::to_vec_pretty(&record)?;
-        store.put(bucket, &place, body, Condition::Always).await.map_err(|error| told(&error))?;
+        store.put(bucket, &object_key, body, Condition::Always).await.map_err(|error| told(&error))?;
         Ok::<_, StartupError>(())
     });
     each(puts, 32).await
@@ -65,8 +65,8 @@ async fn read(
     let store = &invocation.aws.store;
     let bucket = &invocation.settings.state_bucket;
     let gets = numbers.map(|number| async move {
-        let place = key(number)?.state(&invocation.settings.prefix);
-        let found = store.get(bucket, &place).await.map_err(|error| told(&error))?;
+        let object_key = key(number)?.state(&invocation.settings.prefix);
+        let found = store.get(bucket, &object_key).await.map_err(|error| told(&error))?;
         found.map(|object| then(&object.body)).transpose()?;
         Ok::<_, StartupError>(())
     });

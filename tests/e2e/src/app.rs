@@ -173,8 +173,8 @@ pub fn webapp(folder: &str, artifact: &str, name: &str, change: impl FnOnce(&mut
             files.push((file, fs::read(&path).unwrap()));
         }
     }
-    let place = format!("{artifact}.template.json");
-    let template = files.iter_mut().find(|(file, _)| *file == place).unwrap();
+    let object_key = format!("{artifact}.template.json");
+    let template = files.iter_mut().find(|(file, _)| *file == object_key).unwrap();
     let mut document: Value = serde_json::from_slice(&template.1).unwrap();
     change(&mut document);
     template.1 = document.to_string().into_bytes();

@@ -1,4 +1,4 @@
-//! Lets an alarm undo the deploy of a commit.
+//! Lets an alarm roll back the deploy of a commit.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn is_watching(api: &Api) -> Result<bool> {
 }
 
 /// Deploys a commit, and sets the alarm off when all stacks are applied.
-pub fn deploy_and_undo(account: &Account, commit: &Commit, more: &[String]) -> Result<()> {
+pub fn deploy_and_roll_back(account: &Account, commit: &Commit, more: &[String]) -> Result<()> {
     let arn = format!("arn:aws:cloudwatch:{REGION}:{ACCOUNT}:alarm:{NAME}");
     let moves = if commit.mapping.is_empty() { "auto" } else { MAPPING };
     let mut arguments = vec!["deploy", "--yes", "--moves", moves, "--rollback-trigger-alarm-arns", &arn];

@@ -23,7 +23,7 @@ pub struct Team {
     /// What the account had after the last command.
     deployed: Snapshot,
     markers: Markers,
-    /// The resources that an undo or a rollback has retained. The next deploy takes them into use or lets go of them.
+    /// The resources that an automatic or a requested rollback has retained. The next deploy takes them into use or lets go of them.
     leftovers: BTreeSet<Id>,
     /// The addresses at which deploys and rollbacks have retained resources.
     retained: BTreeSet<String>,
@@ -32,7 +32,7 @@ pub struct Team {
     pub report: Report,
 }
 
-/// Whether a commit only undoes the last deploy.
+/// Whether a commit only rolls back the last deploy.
 fn goes_back(earlier: &Commit, commit: &Commit) -> bool {
     commit.edits == ["go-back"] && earlier.hint.is_none()
 }
@@ -79,7 +79,7 @@ impl Team {
         self.account.set_refused_updates(way == Way::Refusals)?;
         let has_alarm = way == Way::Alarm && commit.hint.is_none();
         if let Some(earlier) = earlier.filter(|earlier| has_alarm && !goes_back(earlier, commit)) {
-            faults.extend(self.deploy_and_undo(earlier, commit, &arguments)?);
+            faults.extend(self.deploy_and_roll_back(earlier, commit, &arguments)?);
         }
         let can_fail = way == Way::Failure && commit.alone.is_empty();
         if let Some(earlier) = earlier.filter(|earlier| can_fail && !goes_back(earlier, commit)) {
@@ -124,8 +124,8 @@ impl Team {
         Ok(faults)
     }
 
-    /// Lets an alarm undo the deploy of a commit, and returns what is not as before.
-    fn deploy_and_undo(
+    /// Lets an alarm roll back the deploy of a commit, and returns what is not as before.
+    fn deploy_and_roll_back(
         &mut self,
         earlier: &Commit,
         commit: &Commit,
@@ -133,9 +133,10 @@ impl Team {
     ) -> Result<Vec<String>> {
         // A running `watch` would deploy the commit by itself.
         self.deployer = Deployer::default();
-        alarm::deploy_and_undo(&self.account, commit, arguments)?;
+        alarm::deploy_and_roll_back(&self.account, commit, arguments)?;
         let mut after = self.account.snapshot()?;
-        let mut faults = Vec::from_iter(restored::check_undo(&self.deployed, &after, commit).err());
+        let mut faults =
+            Vec::from_iter(restored::check_automatic_rollback(&self.deployed, &after, commit).err());
         faults.extend(live::check(self.account.api(), &after.names, Some(commit), earlier).err());
         let is_leftover = |id: &Id, _: &mut _| {
             !self.deployed.picture.resources.contains_key(id) && after.names.address(id).is_none()
@@ -162,7 +163,10 @@ impl Team {
         if !changed.is_empty() {
             for deploy in [FailingStacks::deploy, FailingStacks::deploy_and_cancel] {
                 deploy(&changed, &self.account, commit, arguments)?;
-                faults.extend(restored::check_undo(&self.deployed, &self.account.snapshot()?, commit).err());
+                faults.extend(
+                    restored::check_automatic_rollback(&self.deployed, &self.account.snapshot()?, commit)
+                        .err(),
+                );
                 faults.extend(live::check(api, &self.deployed.names, Some(commit), earlier).err());
             }
         }

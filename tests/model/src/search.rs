@@ -393,7 +393,9 @@ impl Model for Scene {
             Property::always("what is there is on record, or in the journal", |_, state: &State| {
                 state.world.identities.keys().all(|id| state.world.knows(id))
             }),
-            Property::always("no follower undoes a newer deploy", |_, state: &State| !state.world.has_undone),
+            Property::always("no follower undoes a newer deploy", |_, state: &State| {
+                !state.world.has_rolled_back
+            }),
             Property::always("no export has two owners", |_, state: &State| {
                 let mut seen = std::collections::BTreeSet::new();
                 state

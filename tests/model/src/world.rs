@@ -141,7 +141,7 @@ pub struct World {
     /// The templates of the last deploys, of the stacks that may follow.
     pub templates: BTreeMap<RecordKey, Template>,
     /// Whether a follower has been deployed with a template that was no longer its last one.
-    pub has_undone: bool,
+    pub has_rolled_back: bool,
 }
 
 pub const QUEUE: &str = "AWS::SQS::Queue";

@@ -9,11 +9,11 @@ use cdkd_core::protocol::handshake::{ExportLoss, Handshake, StackIntent};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::lock::{Acquire, ForceUnlock, Hold, Unlock};
 use cdkd_core::protocol::step::Machine;
+use cdkd_core::references::deleted::DeletedResources;
 use cdkd_core::references::export_state::{DroppedExports, claim, publish, withdraw, withdraw_all};
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
 use cdkd_core::references::imported::ImportSource;
 use cdkd_core::references::imports::{Reads, Save, record_imports};
-use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::{Import, Record};
 use cdkd_core::timestamp::Timestamp;
@@ -358,7 +358,7 @@ fn part(stack: &str, takes: ExportLoss) -> StackIntent {
         sources: Vec::new(),
         claims: Vec::new(),
         takes,
-        removed: RemovedResources::default(),
+        deleted: DeletedResources::default(),
     }
 }
 

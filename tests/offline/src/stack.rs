@@ -108,7 +108,7 @@ impl OfflineStack {
     pub fn plan(&self, record: &Record) -> Result<Planned> {
         let tree = self.tree()?;
         let plan = answering(&self.0.lookups, || stack_plan::build(&tree, record, &AllImports, &[]))?;
-        let shown = view::view(&plan, &view::Around::default());
+        let shown = view::view(&plan, &view::ViewContext::default());
         let text = cdkd_core::render::plan::text(std::slice::from_ref(&shown));
         Ok(Planned { plan, shown, text })
     }

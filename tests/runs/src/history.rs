@@ -135,7 +135,7 @@ pub enum Action {
     Redeploy(Redeploy),
     Rollback(Rollback),
     /// The deploy of a changed custom resource of this stack is cancelled, because its handler stays silent. That finishes after the
-    /// undo, and the old app is deployed again.
+    /// rollback, and the old app is deployed again.
     SilentHandler(StackName),
     /// Two hours pass, and the schedule sweeps twice.
     Expire,
@@ -181,9 +181,9 @@ pub struct Adopt {
     /// Whether it needs an approval, which nobody gives.
     #[serde(skip_serializing_if = "is_default")]
     pub needs_approval: bool,
-    /// Whether it is undone if it is interrupted, before it is started again.
-    #[serde(skip_serializing_if = "is_default")]
-    pub is_undone: bool,
+    /// Whether it is rolled back if it is interrupted, before it is started again.
+    #[serde(rename = "isUndone", skip_serializing_if = "is_default")]
+    pub is_rolled_back: bool,
     /// Whether a dry run comes first.
     #[serde(skip_serializing_if = "is_default")]
     pub is_planned: bool,

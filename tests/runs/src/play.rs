@@ -45,7 +45,7 @@ struct Player<'a> {
     /// The id of the last plan of a destroy, with what that has shown.
     destroy_plan: Option<(Value, Value)>,
     /// Whether all stacks have been rolled back after an alarm, by the revision before that deploy.
-    undone_by_alarm: BTreeMap<String, bool>,
+    rolled_back_by_alarm: BTreeMap<String, bool>,
     past: Past,
     /// The serials of the resources that have been in a stack which does not expire.
     lasting: BTreeSet<u64>,
@@ -66,7 +66,7 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
         uploads: 0,
         saved: None,
         destroy_plan: None,
-        undone_by_alarm: BTreeMap::new(),
+        rolled_back_by_alarm: BTreeMap::new(),
         lasting: BTreeSet::new(),
         past: Past::default(),
         may_expire: BTreeSet::new(),
@@ -155,9 +155,11 @@ impl Player<'_> {
         match step.action {
             Action::Plan(_) => self.save(&run),
             // The documentation says to start an interrupted adoption again.
-            Action::Adopt(Adopt { is_undone, .. }) if !run.has_succeeded() && !step.faults.is_empty() => {
-                if is_undone && step.beside.is_none() {
-                    Box::pin(self.undo_adoption(&intent, &of_cloudformation)).await?;
+            Action::Adopt(Adopt { is_rolled_back, .. })
+                if !run.has_succeeded() && !step.faults.is_empty() =>
+            {
+                if is_rolled_back && step.beside.is_none() {
+                    Box::pin(self.roll_back_adoption(&intent, &of_cloudformation)).await?;
                 }
                 self.run(Intent { preview: None, ..intent }, None, &[]).await?;
             }

@@ -192,16 +192,16 @@ impl Run {
 
     /// Whether the result says that a failed create has left this resource, which cdkd may not delete without
     /// a proof (requirement P2).
-    pub fn has_left_remnant(&self, id: &str) -> bool {
+    pub fn has_left_tainted(&self, id: &str) -> bool {
         let stacks = self.result["stacks"].as_array().into_iter().flatten();
         let lists = stacks.flat_map(|stack| [&stack["failed"], &stack["steps"]]);
         let mut steps = lists.filter_map(Value::as_array).flatten();
         steps.any(|step| text(step, "warning").contains(&format!("`{id}`")))
-            || (self.is_stopped || self.result.is_null()) && self.has_noted_remnant(id)
+            || (self.is_stopped || self.result.is_null()) && self.has_noted_taint(id)
     }
 
     /// A run that was stopped, or could not write its result, has none. The warning is then only in the documents of its stacks.
-    fn has_noted_remnant(&self, id: &str) -> bool {
+    fn has_noted_taint(&self, id: &str) -> bool {
         let account = account();
         let folder = format!("runs/{}/", self.name());
         let s3 = account.s3.borrow();

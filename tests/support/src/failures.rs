@@ -1,4 +1,4 @@
-//! Lets the deploy of any template fail or hang at its very end, so that the undo has as much to do as possible.
+//! Lets the deploy of any template fail or hang at its very end, so that the rollback has as much to do as possible.
 
 use serde_json::{Value, json};
 

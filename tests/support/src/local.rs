@@ -220,8 +220,8 @@ impl LocalAws {
         assembly: &str,
         assets: &Value,
     ) -> Result<Value> {
-        let place = assembly.strip_prefix("s3://").and_then(|place| place.split_once('/'));
-        let (bucket, key) = place.ok_or_else(|| Error::other(format!("{assembly} is no address")))?;
+        let object_key = assembly.strip_prefix("s3://").and_then(|object_key| object_key.split_once('/'));
+        let (bucket, key) = object_key.ok_or_else(|| Error::other(format!("{assembly} is no address")))?;
         let version = match self.api.object_etag(bucket, key)? {
             Some(etag) if !key.ends_with('/') => json!({ "zip": etag }),
             // Without their digests, no asset is compared with the upload that `rewrite-template` has seen.
@@ -233,8 +233,8 @@ impl LocalAws {
         document["upload"] = upload;
         let document = document.to_string();
         let name = run["name"].as_str().unwrap_or_default();
-        let place = format!("runs/{name}/{stack}/{REGION}/assets.json");
-        self.api.put_object(self.runs_bucket(), &place, document.as_bytes())?;
+        let object_key = format!("runs/{name}/{stack}/{REGION}/assets.json");
+        self.api.put_object(self.runs_bucket(), &object_key, document.as_bytes())?;
         let digest = hex(&Sha256::digest(&document));
         Ok(json!({ "stack": stack, "region": REGION, "documents": { "assets.json": digest } }))
     }

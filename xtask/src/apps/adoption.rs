@@ -1,5 +1,5 @@
 //! `cargo xtask apps --adopt` takes templates through their whole life. CloudFormation creates each of them. cdkd adopts it, plans no
-//! change, finds no drift, deploys an edit, changes nothing after its upkeep, undoes a failed deploy and a successful one, gives it
+//! change, finds no drift, deploys an edit, changes nothing after its upkeep, rolls back a failed deploy and a successful one, gives it
 //! back, and adopts and destroys it.
 
 use std::collections::{BTreeMap, BTreeSet};

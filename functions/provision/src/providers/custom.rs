@@ -65,7 +65,7 @@ impl<'s> CustomProvider<'s> {
             let response = Response {
                 state,
                 used: &call.intent.used_attributes,
-                place: KeptResponse { call: &call.intent.client_token, store: &store },
+                kept_response: KeptResponse { call: &call.intent.client_token, store: &store },
                 execution: &self.context.session.run.execution,
             };
             progress.model = Some(secrets.data(data, &self.context.flow(address), &response).await?);

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cdkd_aws::providers::remaining_resources::{Call, RemainingResource};
+use cdkd_aws::providers::unadopted_resources::{Call, UnadoptedResource};
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
 use cdkd_core::Result;
@@ -35,7 +35,7 @@ pub(crate) struct StackProvider<'s> {
     waiting: RefCell<BTreeMap<String, String>>,
     /// Whether the deploy has failed, so that nothing may wait for signals any more.
     has_failed: Cell<bool>,
-    /// See [`RemainingResource::turn`].
+    /// See [`UnadoptedResource::turn`].
     turn: Mutex<()>,
 }
 
@@ -69,7 +69,9 @@ impl Provider for StackProvider<'_> {
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(async move {
             let response = match unadopted::Address::parse(address.identifier) {
-                Some(place) => self.remaining(place).read(address.type_name).await,
+                Some(unadopted_address) => {
+                    self.unadopted_resource(unadopted_address).read(address.type_name).await
+                }
                 None => self.context.stacks().read(address.type_name, address.identifier).await,
             };
             self.context.secrets.gated(response, |model| model)
@@ -83,10 +85,11 @@ impl Provider for StackProvider<'_> {
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
-            // The delete of a remaining resource can be sent again at any time. If the resource is gone, that does
+            // The delete of an unadopted resource can be sent again at any time. If the resource is gone, that does
             // not happen, so nothing else would delete its stack.
-            if let Some(place) = unadopted::Address::parse(address.identifier) {
-                secrets.gated(self.remaining(place).delete_empty_stack().await, |()| ())?;
+            if let Some(unadopted_address) = unadopted::Address::parse(address.identifier) {
+                secrets
+                    .gated(self.unadopted_resource(unadopted_address).delete_empty_stack().await, |()| ())?;
                 return Ok(None);
             }
             secrets.gated(
@@ -134,8 +137,8 @@ impl<'s> StackProvider<'s> {
         Self { context, waiting: RefCell::default(), has_failed: Cell::new(false), turn: Mutex::default() }
     }
 
-    fn remaining<'a>(&'a self, address: unadopted::Address<'a>) -> RemainingResource<'a> {
-        RemainingResource { stacks: self.context.stacks(), address, turn: &self.turn }
+    fn unadopted_resource<'a>(&'a self, address: unadopted::Address<'a>) -> UnadoptedResource<'a> {
+        UnadoptedResource { stacks: self.context.stacks(), address, turn: &self.turn }
     }
 
     async fn progress(
@@ -145,7 +148,7 @@ impl<'s> StackProvider<'s> {
     ) -> Result<ProviderResult<Progress>> {
         let response = match Call::parse(request_token) {
             Some(begun) => {
-                let mut response = self.remaining(begun.address).follow(begun).await;
+                let mut response = self.unadopted_resource(begun.address).follow(begun).await;
                 if let Ok(Progress { model: Some(Value::Object(attributes)), .. }) = &mut response
                     && let Some(call) = call
                 {
@@ -165,7 +168,7 @@ impl<'s> StackProvider<'s> {
     async fn probed_attributes(
         &self,
         call: Sent<'_>,
-        place: unadopted::Address<'_>,
+        unadopted_address: unadopted::Address<'_>,
     ) -> Result<serde_json::Map<String, Value>> {
         let mut used = call.intent.used_attributes.clone();
         if used.is_empty() {
@@ -173,12 +176,12 @@ impl<'s> StackProvider<'s> {
         }
         // The resource may have got another logical id since it has remained.
         for attribute in &mut used {
-            attribute.logical_id = place.logical_id.parse()?;
+            attribute.logical_id = unadopted_address.logical_id.parse()?;
         }
 
         let address = Address::from_call(call, None);
         let probed = ProbedResource {
-            secret: &place.probe_secret(),
+            secret: &unadopted_address.probe_secret(),
             attributes: used.iter().collect(),
             stacks: [].into(),
             visible: self.context.flow(address).visible,
@@ -238,13 +241,16 @@ impl<'s> StackProvider<'s> {
             let for_handler = custom.and_then(|state| {
                 unadopted::handler_properties(&state.lifted(), address.stack, &record.borrow())
             });
-            return Ok(self.remaining(address).send(&intent, for_handler.as_ref().unwrap_or(desired)).await);
+            return Ok(self
+                .unadopted_resource(address)
+                .send(&intent, for_handler.as_ref().unwrap_or(desired))
+                .await);
         }
         if let Some(address) = handle.as_ref().and_then(|(_, state)| unadopted::Address::from_state(state)) {
-            return Ok(self.remaining(address).refuse_new_wait());
+            return Ok(self.unadopted_resource(address).refuse_new_wait());
         }
         match self.context.stacks().send(&intent, desired, handle.as_ref()).await {
-            Ok(progress) => self.undo_changes(&intent, progress).await,
+            Ok(progress) => self.roll_back_changes(&intent, progress).await,
             refused => Ok(refused),
         }
     }
@@ -258,10 +264,14 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// Undoes what somebody has changed by hand. CloudFormation does not do that if the template has stayed the same. It then answers that
+    /// Reverts what somebody has changed by hand. CloudFormation does not do that if the template has stayed the same. It then answers that
     /// there is nothing to update. A template with a macro is updated in any case, so there the record tells whether anything was
     /// changed.
-    async fn undo_changes(&self, intent: &Intent, progress: Progress) -> Result<ProviderResult<Progress>> {
+    async fn roll_back_changes(
+        &self,
+        intent: &Intent,
+        progress: Progress,
+    ) -> Result<ProviderResult<Progress>> {
         let type_name = &intent.type_name;
         let is_update = intent.operation == Operation::Update && !is_made_by_cloudformation(type_name);
         let has_ended = progress.status == Status::Success;
@@ -277,7 +287,7 @@ impl<'s> StackProvider<'s> {
         };
         let schema = schema::lookup(type_name).unwrap_or_default();
         let body = if let Some(live) = &found {
-            single_resource_stack::undoing(&intent.body, live)
+            single_resource_stack::rollback_patch(&intent.body, live)
         } else {
             let desired = services::patched(state.properties(), &intent.body);
             single_resource_stack::made_again(&schema, desired, identifier)
@@ -312,7 +322,7 @@ impl<'s> StackProvider<'s> {
         }
         loop {
             let response = match unadopted::Address::parse(stack) {
-                Some(address) => self.remaining(address).leave().await.map(|()| true),
+                Some(address) => self.unadopted_resource(address).leave().await.map(|()| true),
                 None => self.context.stacks().leave_resource(stack).await,
             };
             match response {

@@ -276,7 +276,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     let revisions = session.invocation.state.revisions(&session.key);
     // Only people read this mark, so it must not keep the stack from being unlocked.
     if left == Some(UnfinishedState::RolledBack)
-        && let Err(error) = Box::pin(revisions.mark_undone(&session.run.name)).await
+        && let Err(error) = Box::pin(revisions.mark_rolled_back(&session.run.name)).await
     {
         tracing::warn!(
             error = error.message(),

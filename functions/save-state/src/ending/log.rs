@@ -49,7 +49,7 @@ pub(crate) async fn note_confirmation(
     }
 }
 
-/// Adds to the error of a run how to undo what is still live: the stacks that had finished before a cancellation, and the changes of
+/// Adds to the error of a run how to roll back what is still live: the stacks that had finished before a cancellation, and the changes of
 /// an earlier deploy that has failed half way.
 pub(crate) async fn with_way_back(
     invocation: &Invocation,

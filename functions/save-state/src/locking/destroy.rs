@@ -4,7 +4,7 @@ use super::begin::shortcuts;
 use crate::each;
 use crate::locking::line::{holds_any, lock_refusal, with_person};
 use cdkd_aws::references::View;
-use cdkd_aws::store::estate::Estate;
+use cdkd_aws::store::catalog::StackCatalog;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assembly::input::DestroyInput;
@@ -42,14 +42,14 @@ pub(super) async fn write_run_documents(
         return Ok((documents.write(&earlier).await?, earlier));
     }
 
-    let estate = invocation.estate.list().await?;
-    let (keys, notices) = find_all(invocation, &estate, &input, awaited).await?;
-    let records = read_own(invocation, &estate, &keys).await;
+    let catalog = invocation.catalog.list().await?;
+    let (keys, notices) = find_all(invocation, &catalog, &input, awaited).await?;
+    let records = read_own(invocation, &catalog, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
 
     let mut refusals = Vec::new();
     let mut warnings = input.warnings.clone();
-    let view = View::over(invocation, &estate);
+    let view = View::over(invocation, &catalog);
     // A dry run skips this, because the verdict on its plan reports the same refusals and readers.
     if !run.dry_run {
         warnings.extend(Box::pin(check_other_stacks(invocation, &view, &input, &keys, &records)).await?);
@@ -108,12 +108,12 @@ fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
 /// everything that is wrong with the names.
 async fn find_all(
     invocation: &Invocation,
-    estate: &Estate,
+    catalog: &StackCatalog,
     input: &DestroyInput,
     awaited: &[RecordKey],
 ) -> Result<(Vec<RecordKey>, Vec<String>)> {
     let names: Vec<&StackName> = input.stacks.iter().collect::<BTreeSet<_>>().into_iter().collect();
-    let found = each(&names, |name| find(invocation, estate, name, input.region.as_ref())).await;
+    let found = each(&names, |name| find(invocation, catalog, name, input.region.as_ref())).await;
 
     let mut keys = Vec::new();
     let mut missing = Vec::new();
@@ -164,7 +164,7 @@ async fn was_destroyed(invocation: &Invocation, name: &StackName, asked: Option<
 /// Finds the region in which a stack is on record. Two regions are ambiguous (requirement E34).
 async fn find(
     invocation: &Invocation,
-    estate: &Estate,
+    catalog: &StackCatalog,
     name: &StackName,
     asked: Option<&Region>,
 ) -> Result<RecordKey> {
@@ -176,7 +176,7 @@ async fn find(
         .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
     }
 
-    let of_name = estate.records.iter().filter(|(key, _)| key.stack == *name);
+    let of_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
     let mut regions: Vec<Region> = of_name.map(|(key, _)| key.region.clone()).collect();
     // The list lacks stacks whose first deploy died before it saved a record. What such a deploy created is
     // in its journal.
@@ -192,7 +192,7 @@ async fn find(
 
     // A first deploy that was stopped before the turn of a stack has left only its lock.
     if regions.is_empty() {
-        let locked = estate.locks.iter().filter(|(key, _)| key.stack == *name);
+        let locked = catalog.locks.iter().filter(|(key, _)| key.stack == *name);
         regions.extend(locked.map(|(key, _)| key.region.clone()));
     }
 
@@ -210,7 +210,7 @@ async fn find(
 
     match regions.as_slice() {
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
-        [] => Err(not_found(estate, name, asked)),
+        [] => Err(not_found(catalog, name, asked)),
         several => {
             let names: Vec<&str> = several.iter().map(Region::as_str).collect();
             Err(Error::new(
@@ -232,24 +232,24 @@ fn find_awaited<'k>(
     awaited.iter().find(|key| key.stack == *name && asked.is_none_or(|region| *region == key.region))
 }
 
-fn not_found(estate: &Estate, name: &StackName, region: Option<&Region>) -> Error {
+fn not_found(catalog: &StackCatalog, name: &StackName, region: Option<&Region>) -> Error {
     let place = region.map_or_else(String::new, |region| format!(" in {region}"));
     let error = Error::new(Code::StackNotFound, format!("cdkd manages no stack `{name}`{place}"));
-    if let Some((elsewhere, _)) = estate.records.iter().find(|(key, _)| key.stack == *name) {
+    if let Some((elsewhere, _)) = catalog.records.iter().find(|(key, _)| key.stack == *name) {
         return error.hint(format!("it is deployed in {0}: add `--region {0}`", elsewhere.region));
     }
-    let names = estate.records.iter().map(|(key, _)| key.stack.as_str());
+    let names = catalog.records.iter().map(|(key, _)| key.stack.as_str());
     error.hint(format!("{} lists the deployed stacks", NextCommand::status())).suggest(name.as_str(), names)
 }
 
 /// Reads the records of the run's stacks and nested stacks, also those that are where version 1 stored them.
 async fn read_own(
     invocation: &Invocation,
-    estate: &Estate,
+    catalog: &StackCatalog,
     keys: &[RecordKey],
 ) -> BTreeMap<RecordKey, Result<Record>> {
     let listed =
-        estate.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&lock_of(key))).cloned();
+        catalog.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&lock_of(key))).cloned();
     let all: BTreeSet<RecordKey> = listed.chain(keys.iter().cloned()).collect();
     invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
 }
@@ -398,9 +398,9 @@ mod tests {
     #[test]
     fn what_is_not_on_record_is_told_with_what_may_be_meant() {
         let key = |stack: &str, region: &str| (RecordKey::parse(stack, region).unwrap(), String::new());
-        let estate = Estate {
+        let catalog = StackCatalog {
             records: vec![key("Frontend", "us-east-1"), key("Only", "eu-west-1")],
-            ..Estate::default()
+            ..StackCatalog::default()
         };
         let region: Region = "us-east-1".parse().unwrap();
         let table = [
@@ -409,7 +409,7 @@ mod tests {
             ("Zzz", None, "`cdkdctl status` lists the deployed stacks"),
         ];
         for (name, region, hint) in table {
-            let error = not_found(&estate, &name.parse().unwrap(), region);
+            let error = not_found(&catalog, &name.parse().unwrap(), region);
             assert_eq!((error.code(), error.hint_text()), (Code::StackNotFound, Some(hint)));
         }
     }

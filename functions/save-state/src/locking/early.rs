@@ -1,4 +1,4 @@
-//! After a failure, [early creates](cdkd_core::run::early) are undone before the stacks on which they were built.
+//! After a failure, [early creates](cdkd_core::run::early) are rolled back before the stacks on which they were built.
 //!
 //! The producer signals its failure, and then looks which later stacks have started. Such a stack writes its first plan, and then
 //! reads the signals before any call. So either the producer waits for it, or it creates nothing.

@@ -35,7 +35,7 @@ pub(crate) enum Attempt<T> {
 /// The runs that wait, as far as they matter to one run.
 pub(crate) struct Line {
     /// The place of this run.
-    place: Position,
+    position: Position,
     /// The document of this run, if it is in line.
     own: Option<WaitingRun>,
     own_etag: Option<String>,
@@ -47,22 +47,22 @@ pub(crate) struct Line {
 
 impl Line {
     /// Looks who is in line. This is a single request if nobody is.
-    pub async fn read(invocation: &Invocation, place: Position) -> Result<Self> {
+    pub async fn read(invocation: &Invocation, position: Position) -> Result<Self> {
         let store = &invocation.aws.store;
         let settings = &invocation.settings;
-        let mut places = places(invocation).await?;
+        let mut positions = positions(invocation).await?;
         // Runs that were started later cannot delay this one, so their documents are not read.
-        places.retain(|other| *other <= place);
-        let read = each(&places, |other| async move {
+        positions.retain(|other| *other <= position);
+        let read = each(&positions, |other| async move {
             store.get(&settings.state_bucket, &other.key(&settings.prefix)).await
         });
         let mut line =
-            Self { place, own: None, own_etag: None, before: Vec::new(), has_stale_selection: false };
+            Self { position, own: None, own_etag: None, before: Vec::new(), has_stale_selection: false };
         for object in read.await {
             let Some(object) = object? else { continue };
             // A document that cannot be read may be one of a newer version. It only costs that run its place.
             let Ok(run) = format::read::<WaitingRun>(&object.body) else { continue };
-            if run.place == line.place {
+            if run.position == line.position {
                 line.own = Some(run);
                 line.own_etag = Some(object.etag);
             } else {
@@ -76,7 +76,7 @@ impl Line {
     /// other runs have its stacks, or stand before it.
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
         let now = settings::now();
-        let own = WaitingRun::while_publishing(self.place.clone(), stacks, now);
+        let own = WaitingRun::while_publishing(self.position.clone(), stacks, now);
         if self.own.as_ref().is_none_or(WaitingRun::is_reading) {
             write(invocation, &own, Condition::Always).await?;
         }
@@ -105,7 +105,7 @@ impl Line {
         stacks: Vec<RecordKey>,
         timeout: LockTimeout,
     ) -> Result<Attempt<Held>> {
-        let new = WaitingRun::new(self.place.clone(), run.operation, stacks, timeout, settings::now());
+        let new = WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
         let own = match &self.own {
             Some(earlier) => new.continuing(earlier),
             None => new,
@@ -187,20 +187,20 @@ impl Line {
     async fn supersede(&self, invocation: &Invocation, own: &WaitingRun) -> Result<()> {
         let replaced: Vec<_> = self.before.iter().filter(|(_, other)| own.replaces(other)).collect();
         let writes = each(&replaced, |(etag, other)| {
-            mark_superseded(invocation, other.clone(), etag.clone(), &own.place)
+            mark_superseded(invocation, other.clone(), etag.clone(), &own.position)
         });
         all_of(writes.await)
     }
 
     /// Removes this run from the line, if it is there.
     pub async fn leave(&self, invocation: &Invocation) -> Result<()> {
-        if self.own.is_some() { remove(invocation, &self.place).await } else { Ok(()) }
+        if self.own.is_some() { remove(invocation, &self.position).await } else { Ok(()) }
     }
 }
 
 /// Gives a deploy its place before it reads its assembly, so that a later one with less to read or to publish cannot pass it.
-pub(crate) async fn reserve_place(invocation: &Invocation, place: Position) -> Result<()> {
-    write(invocation, &WaitingRun::while_reading(place, settings::now()), Condition::Always).await
+pub(crate) async fn reserve_position(invocation: &Invocation, position: Position) -> Result<()> {
+    write(invocation, &WaitingRun::while_reading(position, settings::now()), Condition::Always).await
 }
 
 /// Notes in the document of a waiting run that a newer one replaces it, unless it has left the line.
@@ -212,7 +212,7 @@ async fn mark_superseded(
 ) -> Result<()> {
     let settings = &invocation.settings;
     let store = &invocation.aws.store;
-    let key = waiting.place.key(&settings.prefix);
+    let key = waiting.position.key(&settings.prefix);
 
     // The run may have written its document anew, so the mark counts only once it has been read back.
     while waiting.superseded_by.is_none() {
@@ -242,7 +242,7 @@ pub(crate) async fn with_person(invocation: &Invocation, refusal: Error) -> Erro
 }
 
 /// Returns the places of all waiting runs, in their order.
-async fn places(invocation: &Invocation) -> Result<Vec<Position>> {
+async fn positions(invocation: &Invocation) -> Result<Vec<Position>> {
     let settings = &invocation.settings;
     let listed =
         invocation.aws.store.list(&settings.state_bucket, &Position::folder(&settings.prefix)).await?;
@@ -251,32 +251,32 @@ async fn places(invocation: &Invocation) -> Result<Vec<Position>> {
 
 /// Removes an execution from the line, if it is there.
 pub(crate) async fn remove_execution(invocation: &Invocation, execution: &str) -> Result<()> {
-    let mut places = places(invocation).await?;
-    places.retain(|place| place.execution == execution);
-    all_of(each(&places, |place| remove(invocation, place)).await)
+    let mut positions = positions(invocation).await?;
+    positions.retain(|position| position.execution == execution);
+    all_of(each(&positions, |position| remove(invocation, position)).await)
 }
 
 /// Removes all executions from the line that have ended.
 pub(crate) async fn remove_ended(invocation: &Invocation) -> Result<()> {
-    let places = places(invocation).await?;
-    let removals = each(&places, |place| async move {
-        match invocation.aws.executions.ended(&place.execution).await? {
-            Some(_) => remove(invocation, place).await,
+    let positions = positions(invocation).await?;
+    let removals = each(&positions, |position| async move {
+        match invocation.aws.executions.ended(&position.execution).await? {
+            Some(_) => remove(invocation, position).await,
             None => Ok(()),
         }
     });
     all_of(removals.await)
 }
 
-async fn remove(invocation: &Invocation, place: &Position) -> Result<()> {
+async fn remove(invocation: &Invocation, position: &Position) -> Result<()> {
     let settings = &invocation.settings;
-    invocation.aws.store.purge(&settings.state_bucket, &place.key(&settings.prefix), false).await
+    invocation.aws.store.purge(&settings.state_bucket, &position.key(&settings.prefix), false).await
 }
 
 async fn write(invocation: &Invocation, run: &WaitingRun, condition: Condition<'_>) -> Result<()> {
     let settings = &invocation.settings;
     let body = format::write(run);
-    let key = run.place.key(&settings.prefix);
+    let key = run.position.key(&settings.prefix);
     invocation.aws.store.put(&settings.state_bucket, &key, body, condition).await.map(drop)
 }
 

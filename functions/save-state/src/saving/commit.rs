@@ -9,7 +9,7 @@ use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::documents::assets::StackAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::steps::alarm_monitoring::{Interrupted, Undone, error_of_stack};
+use cdkd_core::run::steps::alarm_monitoring::{Interrupted, RolledBackStack, error_of_stack};
 use cdkd_core::run::steps::begin::{Begun, stack_id_of};
 use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::finish::{Ended, Outcome, StackReport, StackSummary};
@@ -126,7 +126,7 @@ async fn check_unclaimed_exports(
     Ok(())
 }
 
-/// Ends the run's part in a stack: saves its revision and record, and unlocks it. One that is undone gets no new revision.
+/// Ends the run's part in a stack: saves its revision and record, and unlocks it. One that is rolled back gets no new revision.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
     if let Some(error) = cause_of_rollback(invocation, &run, &stack).await? {
@@ -199,14 +199,14 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     Ok(CommitResponse { summary: ended.summary, stack })
 }
 
-/// Returns the error with which the stack has to end, if an alarm has interrupted or undone its deploy.
+/// Returns the error with which the stack has to end, if an alarm has interrupted or rolled back its deploy.
 async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Option<Error>> {
-    if !stack.documents.contains_key(Undone::NAME) {
+    if !stack.documents.contains_key(RolledBackStack::NAME) {
         return Ok(stack.documents.contains_key(Interrupted::NAME).then(error_of_stack));
     }
 
-    let undone = invocation.runs.documents(run).read_of::<Undone>(stack).await?;
-    Ok(Some(Error::from_cause(&undone.error)))
+    let rolled_back = invocation.runs.documents(run).read_of::<RolledBackStack>(stack).await?;
+    Ok(Some(Error::from_cause(&rolled_back.error)))
 }
 
 /// Saves the records after a deploy. Returns how the stack has ended, and the revisions and templates that it no longer needs.

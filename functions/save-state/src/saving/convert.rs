@@ -49,9 +49,10 @@ async fn write(invocation: &Invocation, root: &RecordKey) -> Result<()> {
     });
     for (mut record, key, etag) in Error::collect(converted)? {
         record.touch(settings::now());
-        let place = key.state(&settings.prefix);
+        let object_key = key.state(&settings.prefix);
         let condition = etag.map_or(Condition::Absent, Condition::Matches);
-        let written = invocation.aws.store.put(&settings.state_bucket, &place, record.to_bytes(), condition);
+        let written =
+            invocation.aws.store.put(&settings.state_bucket, &object_key, record.to_bytes(), condition);
         if !matches!(written.await?, Written::Yes(_)) {
             let message = format!("something else changed the state of {key} during the adoption");
             return Err(Error::new(Code::StateConflict, message).hint("start the adoption again"));

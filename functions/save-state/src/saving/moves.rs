@@ -1,4 +1,4 @@
-//! `move` gives resources their new logical ids and stacks in the records, and `moveBack` takes that back after an alarm.
+//! `move` gives resources their new logical ids and stacks in the records, and `moveBack` rolls that back after an alarm.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
@@ -6,7 +6,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::expiring_moves::note_inherited;
 use cdkd_core::run::moves::{Move, changes};
-use cdkd_core::run::steps::alarm_monitoring::Undone;
+use cdkd_core::run::steps::alarm_monitoring::RolledBackStack;
 use cdkd_core::run::steps::begin::{Begun, note_first_deploy};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
@@ -24,7 +24,7 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
 
 /// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
 /// moves stay unfinished.
-pub(crate) async fn take_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
+pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     let moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
     let involved = involved(stacks, moves);
@@ -54,7 +54,7 @@ fn is_started(stack: &StackRef) -> bool {
 }
 
 async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<bool> {
-    if is_started(stack) && !stack.documents.contains_key(Undone::NAME) {
+    if is_started(stack) && !stack.documents.contains_key(RolledBackStack::NAME) {
         return Ok(false);
     }
     // After unfinished moves of an earlier run, the old places are not those of the revision.
@@ -102,7 +102,7 @@ async fn carry_out(
                 note_first_deploy(&mut records, &session.stack_id);
                 note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
             }
-            // A destroy takes resources back to where all that they need is on record, so another one must not send them away again.
+            // A destroy moves resources back to where all that they need is on record, so another one must not send them away again.
             if run.operation == RunOperation::Destroy {
                 records.record.publish_arrivals();
             }

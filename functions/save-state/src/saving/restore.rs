@@ -5,7 +5,7 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::revision::lost::LostRecord;
-use cdkd_core::revision::restore::{Restoration, RestoreReport};
+use cdkd_core::revision::restore::{RestoreReport, RestoredRecord};
 use cdkd_core::state::lock::LockOwner;
 use cdkd_core::state::{Record, ResourceState, is_same};
 use cdkd_core::{Code, Error, NextCommand, Result, schema};
@@ -51,11 +51,11 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
 
 /// Finds the region of a stack, which may have no record.
 async fn find(invocation: &Invocation, name: &StackName, asked: Option<Region>) -> Result<RecordKey> {
-    let (mut regions, estate) = futures::try_join!(
+    let (mut regions, catalog) = futures::try_join!(
         invocation.state.lost_records().regions_with_traces(name),
-        invocation.estate.list()
+        invocation.catalog.list()
     )?;
-    regions.extend(estate.into_keys().filter(|key| key.stack == *name).map(|key| key.region));
+    regions.extend(catalog.into_keys().filter(|key| key.stack == *name).map(|key| key.region));
     regions.retain(|region| asked.as_ref().is_none_or(|asked| asked == region));
 
     match Vec::from_iter(regions).as_slice() {
@@ -84,7 +84,7 @@ async fn plan(
     invocation: &Invocation,
     root: &RecordKey,
     accept: bool,
-) -> Result<Vec<(LostRecord, Restoration)>> {
+) -> Result<Vec<(LostRecord, RestoredRecord)>> {
     let lost = invocation.state.lost_records().in_stack(root).await?;
     let meant = lost
         .iter()
@@ -94,12 +94,12 @@ async fn plan(
 
     let mut planned = Vec::new();
     for lost in lost {
-        let restoration = if accept {
-            Restoration::from_present(&lost, is_in_other_stack)
+        let restored_record = if accept {
+            RestoredRecord::from_present(&lost, is_in_other_stack)
         } else {
-            Restoration::from_last_version(&lost, is_in_other_stack)
+            RestoredRecord::from_last_version(&lost, is_in_other_stack)
         };
-        planned.push((lost, restoration?));
+        planned.push((lost, restored_record?));
     }
     Ok(planned)
 }
@@ -124,9 +124,9 @@ async fn in_other_stacks(
         return Ok(Vec::new());
     }
 
-    let estate = invocation.estate.list().await?;
+    let catalog = invocation.catalog.list().await?;
     let others: Vec<RecordKey> =
-        estate.into_keys().filter(|key| key.region == root.region && lock_of(key) != *root).collect();
+        catalog.into_keys().filter(|key| key.region == root.region && lock_of(key) != *root).collect();
 
     let mut shared = Vec::new();
     for keys in others.chunks(IN_MEMORY) {
@@ -163,7 +163,7 @@ async fn write(invocation: &Invocation, root: &RecordKey, accept: bool) -> Resul
     // An accepted record may name other nested stacks than the one that cdkd has written last.
     loop {
         let planned = plan(invocation, root, accept).await?;
-        let is_new = |(lost, _): &(LostRecord, Restoration)| {
+        let is_new = |(lost, _): &(LostRecord, RestoredRecord)| {
             reports.iter().all(|report: &RestoreReport| report.loss.key != lost.key)
         };
         let planned: Vec<_> = planned.into_iter().filter(is_new).collect();
@@ -171,9 +171,9 @@ async fn write(invocation: &Invocation, root: &RecordKey, accept: bool) -> Resul
             return Ok(reports);
         }
 
-        for (lost, restoration) in planned.iter().rev() {
-            invocation.state.lost_records().replace(lost, restoration).await?;
+        for (lost, restored_record) in planned.iter().rev() {
+            invocation.state.lost_records().replace(lost, restored_record).await?;
         }
-        reports.extend(planned.into_iter().map(|(_, restoration)| restoration.report));
+        reports.extend(planned.into_iter().map(|(_, restored_record)| restored_record.report));
     }
 }

@@ -3,7 +3,7 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::steps::alarm_monitoring::Undone;
+use cdkd_core::run::steps::alarm_monitoring::RolledBackStack;
 use cdkd_core::run::steps::stage::{self, Staged};
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Result};
@@ -29,7 +29,7 @@ pub(crate) async fn stage(invocation: &Invocation, run: &Run, stack: &StackRef) 
 /// Publishes the stacks that are staged and were not rolled back.
 pub(crate) async fn publish_all(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let is_staged = |stack: &&StackRef| {
-        stack.documents.contains_key(Staged::NAME) && !stack.documents.contains_key(Undone::NAME)
+        stack.documents.contains_key(Staged::NAME) && !stack.documents.contains_key(RolledBackStack::NAME)
     };
     let staged: Vec<&StackRef> = stacks.iter().filter(is_staged).collect();
     all_of(each(&staged, |stack| Box::pin(publish(invocation, run, stack))).await)
@@ -38,8 +38,12 @@ pub(crate) async fn publish_all(invocation: &Invocation, run: &Run, stacks: &[St
 /// A stack whose rollback has failed is left as it is. It is unlocked by now, unless that has failed too.
 async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let published = Session::work_on(invocation, run, stack, async |session| {
-        let is_half_undone = session.found.undo.as_ref().is_some_and(|undo| undo.execution == run.execution);
-        if is_half_undone { Ok(()) } else { publish_in(session, stack).await }
+        let is_half_rolled_back = session
+            .found
+            .run_in_rollback
+            .as_ref()
+            .is_some_and(|run_in_rollback| run_in_rollback.execution == run.execution);
+        if is_half_rolled_back { Ok(()) } else { publish_in(session, stack).await }
     });
     match published.await {
         Err(error) if error.code() == Code::LockLostError => Ok(()),

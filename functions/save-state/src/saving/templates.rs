@@ -18,9 +18,9 @@ pub(crate) async fn keep_attempted(
     let settings = &invocation.settings;
     let on_record = inputs.documents().filter(|(path, _)| records.stored(path).is_some());
     let writes = on_record.map(|(path, template)| async move {
-        let place = records.key_of(path).attempted_template(&settings.prefix);
-        store.put(&settings.state_bucket, &place, template.to_vec(), Condition::Always).await?;
-        store.purge(&settings.state_bucket, &place, true).await
+        let object_key = records.key_of(path).attempted_template(&settings.prefix);
+        store.put(&settings.state_bucket, &object_key, template.to_vec(), Condition::Always).await?;
+        store.purge(&settings.state_bucket, &object_key, true).await
     });
     try_concurrently(UNLIMITED, writes).await.map(drop)
 }

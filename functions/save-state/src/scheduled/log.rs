@@ -20,20 +20,20 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let keep = |object: StoredObject| versions.push((object.key, object.version, object.current));
     store.all_versions(bucket, &log::listed_folder(prefix), keep).await?;
     let current = versions.iter().filter(|(_, _, is_current)| *is_current);
-    let log = Log::from_object_keys(current.map(|(place, ..)| place.as_str()), prefix);
+    let log = Log::from_object_keys(current.map(|(object_key, ..)| object_key.as_str()), prefix);
 
     // A stack that is created after the first listing has no history in it.
-    let estate = invocation.estate.list().await?;
+    let catalog = invocation.catalog.list().await?;
     let deployed: BTreeSet<&RecordKey> =
-        estate.records.iter().chain(&estate.locks).map(|(key, _)| key).collect();
+        catalog.records.iter().chain(&catalog.locks).map(|(key, _)| key).collect();
     let obsolete = log.obsolete(|key| deployed.contains(key), settings::now());
     all_of(each(&obsolete.histories, |key| forget(invocation, key)).await)?;
 
     let summaries: BTreeSet<&str> = obsolete.summaries.into_iter().collect();
     let mut doomed = Vec::new();
-    for (place, version, _) in versions {
-        if summaries.contains(place.as_str()) {
-            doomed.extend(version.map(|version| (place, version)));
+    for (object_key, version, _) in versions {
+        if summaries.contains(object_key.as_str()) {
+            doomed.extend(version.map(|version| (object_key, version)));
         }
     }
     store.remove_versions(bucket, &doomed).await

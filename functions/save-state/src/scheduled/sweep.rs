@@ -53,7 +53,7 @@ pub(crate) struct Swept {
 }
 
 pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<Swept> {
-    let Some(execution) = payload.execution else { return sweep_estate(invocation).await };
+    let Some(execution) = payload.execution else { return sweep_catalog(invocation).await };
     if let Some(ended) = wait_for_end(invocation, &execution).await? {
         line::remove_execution(invocation, &execution).await?;
         let (held, errors) = held_by_executions(invocation, Some(&execution)).await?;
@@ -89,7 +89,7 @@ async fn held_by_executions(
     invocation: &Invocation,
     only: Option<&str>,
 ) -> Result<(BTreeMap<String, Vec<RecordKey>>, Vec<Error>)> {
-    let keys: Vec<_> = invocation.estate.list().await?.locks.into_iter().map(|(key, _)| key).collect();
+    let keys: Vec<_> = invocation.catalog.list().await?.locks.into_iter().map(|(key, _)| key).collect();
     let locks = each(&keys, |key| invocation.state.records().read_lock(key)).await;
     let mut errors = Vec::new();
     let mut held: BTreeMap<String, Vec<RecordKey>> = BTreeMap::new();
@@ -115,7 +115,7 @@ async fn held_by_executions(
 
 /// Removes all locks whose execution has ended. If one cannot be removed now, the others are removed all
 /// the same.
-async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
+async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
     let (held, mut errors) = held_by_executions(invocation, None).await?;
     errors.extend(macros::sweep(invocation).await.err());
     errors.extend(line::remove_ended(invocation).await.err());

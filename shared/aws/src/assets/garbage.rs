@@ -55,14 +55,14 @@ impl GarbageStore {
 
     /// Reads the marks of a region.
     pub async fn read_marks(&self, region: &Region) -> Result<Marks> {
-        let found = self.aws.store.get(&self.settings.state_bucket, &marks::place(region)).await?;
+        let found = self.aws.store.get(&self.settings.state_bucket, &marks::object_key(region)).await?;
         Marks::parse(found.as_ref().map(|object| object.body.as_slice()), region)
     }
 
     /// Changes the marks of a region. `change` is called again with the new marks if another writer was faster.
     pub async fn change_marks(&self, region: &Region, mut change: impl FnMut(&mut Marks)) -> Result<()> {
         self.state
-            .change_derived(&marks::place(region), async |body| {
+            .change_derived(&marks::object_key(region), async |body| {
                 let before = Marks::parse(body, region)?;
                 let mut marks = before.clone();
                 change(&mut marks);
@@ -124,7 +124,7 @@ impl GarbageStore {
             Some(StateObject::Lock(key)) => Some((&object.key, key)),
             _ => None,
         });
-        let runs = locks.map(|(place, key)| async move { self.run_with_lock(place, &key).await });
+        let runs = locks.map(|(object_key, key)| async move { self.run_with_lock(object_key, &key).await });
         let runs = try_concurrently(IN_FLIGHT, runs).await?;
         let runs: Option<Vec<Option<Run>>> = runs.into_iter().collect();
         let waiting = listed.iter().filter_map(|object| match StateObject::from_key(&object.key) {
@@ -136,8 +136,8 @@ impl GarbageStore {
     }
 
     /// Returns the run that holds a lock, if it uses assets, or `None` if the lock is gone.
-    async fn run_with_lock(&self, place: &str, key: &RecordKey) -> Result<Option<Option<Run>>> {
-        let Some(object) = self.aws.store.get(&self.settings.state_bucket, place).await? else {
+    async fn run_with_lock(&self, object_key: &str, key: &RecordKey) -> Result<Option<Option<Run>>> {
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, object_key).await? else {
             return Ok(None);
         };
         run_at_work(&Lock::parse(&object.body, key)?, key, settings::now()).map(Some)

@@ -114,7 +114,7 @@ impl CloudControl {
         }
     }
 
-    /// Asks Cloud Control to stop a request. It does not undo what the request has done so far.
+    /// Asks Cloud Control to stop a request. It does not roll back what the request has done so far.
     pub async fn cancel(&self, request_token: &str) -> ProviderResult<()> {
         let sent = self.retrying.cancel_resource_request().request_token(request_token).send().await;
         sent.map(drop).map_err(|error| refused(&Failure::from_sdk(&error), "cancel a request"))

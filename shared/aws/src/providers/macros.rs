@@ -51,7 +51,7 @@ pub async fn expand(
     Ok(result)
 }
 
-/// Checks that macros give the same result with real values as with stand-ins. `margin` stays free at the end of the invocation.
+/// Checks that macros give the same result with real values as with placeholders. `margin` stays free at the end of the invocation.
 ///
 /// # Errors
 /// Returns `UnsupportedIntrinsic` if they do not, and otherwise fails as [`expand`].
@@ -63,25 +63,25 @@ pub async fn confirm(
     margin: Duration,
 ) -> Result<()> {
     // The request may come from a revision that is older than the list.
-    check_allowed(confirmation.with_stand_ins, &invocation.settings.macros)?;
+    check_allowed(confirmation.with_placeholders, &invocation.settings.macros)?;
     let runner = MacroRunner { invocation, run, key, form: Form::Processed, margin };
-    let (of_stand_ins, of_values) = futures::join!(
-        runner.run(&run.execution, confirmation.with_stand_ins),
+    let (from_placeholders, of_values) = futures::join!(
+        runner.run(&run.execution, confirmation.with_placeholders),
         runner.run(&run.execution, &confirmation.with_values),
     );
-    let of_stand_ins = of_stand_ins?;
+    let from_placeholders = from_placeholders?;
     let of_values = of_values?;
-    if confirmation.agree(&of_stand_ins, &of_values) {
+    if confirmation.agree(&from_placeholders, &of_values) {
         return Ok(());
     }
-    let repeated = runner.run(&format!("{} again", run.execution), confirmation.with_stand_ins).await?;
-    confirmation.check(&of_stand_ins, &repeated, &of_values)
+    let repeated = runner.run(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
+    confirmation.check(&from_placeholders, &repeated, &of_values)
 }
 
 /// The form in which the result of macros is needed.
 #[derive(Clone, Copy)]
 enum Form {
-    /// The stand-ins are references again.
+    /// The placeholders are references again.
     Deployable,
     /// The template is as CloudFormation has returned it, without the name of the empty stack.
     Processed,
@@ -104,9 +104,9 @@ impl MacroRunner<'_> {
             Form::Deployable => "expanded.json",
             Form::Processed => "processed.json",
         };
-        let place = format!("runs/~{}/{}/{}/{file}", expansion.digest(label), key.stack, key.region);
+        let object_key = format!("runs/~{}/{}/{}/{file}", expansion.digest(label), key.stack, key.region);
         let expand = async {
-            let unique = Digest::compute(format!("{} {place}", run.execution).as_bytes()).to_string();
+            let unique = Digest::compute(format!("{} {object_key}", run.execution).as_bytes()).to_string();
             // The capital letter shows whether a macro has changed the case of the name.
             let stack =
                 EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}X{unique:.32}") };
@@ -130,7 +130,7 @@ impl MacroRunner<'_> {
                 }
             }
         };
-        templates::once(invocation, &place, Box::pin(expand)).await
+        templates::once(invocation, &object_key, Box::pin(expand)).await
     }
 }
 
@@ -245,6 +245,6 @@ fn refused(expansion: &Expansion, reason: &str) -> Error {
         "correct the template or the macro"
     };
     Error::new(Code::InvalidTemplate, format!("CloudFormation could not run the macros: {reason}"))
-        .place(&TemplateLocation::stack(expansion.stack.as_str()))
+        .location(&TemplateLocation::stack(expansion.stack.as_str()))
         .hint(hint)
 }

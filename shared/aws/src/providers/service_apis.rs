@@ -79,7 +79,7 @@ impl ServiceApis {
         }
     }
 
-    /// Refuses to change a resource with more rights than its stack has.
+    /// Refuses to change a resource with more permissions than its stack has.
     pub fn check_may_change(&self, type_name: &ResourceType) -> ProviderResult<()> {
         let Some(role) = &self.closed_role else { return Ok(()) };
         let message = format!(

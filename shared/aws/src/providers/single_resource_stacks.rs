@@ -16,7 +16,7 @@ use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::Operation;
-use cdkd_core::stack_plan::import_template::properties_with_stand_ins;
+use cdkd_core::stack_plan::import_template::properties_with_placeholders;
 use cdkd_core::stack_plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::state::ResourceState;
 use cdkd_core::state::tree::NESTED;
@@ -166,7 +166,7 @@ impl SingleResourceStacks<'_> {
                         );
                     };
                     // The import may write its template to the resource.
-                    if let Some(property) = properties_with_stand_ins(state, desired).first() {
+                    if let Some(property) = properties_with_placeholders(state, desired).first() {
                         let message = format!(
                             "{property} of `{logical_id}` contains a secret that a CloudFormation template cannot refer to; replace \
                              the resource with `--recreate`"

@@ -24,10 +24,10 @@ struct Kept {
 /// Returns the template at a place of the runs bucket, or else the one that `get` returns.
 pub(super) async fn once(
     invocation: &Invocation,
-    place: &str,
+    object_key: &str,
     get: Pending<'_, Result<Vec<u8>>>,
 ) -> Result<Vec<u8>> {
-    let kept = invocation.aws.store.get(&invocation.settings.runs_bucket, place).await?;
+    let kept = invocation.aws.store.get(&invocation.settings.runs_bucket, object_key).await?;
     let kept = kept.and_then(|object| serde_json::from_slice::<Kept>(&object.body).ok());
     let template = match kept.filter(|kept| Digest::compute(kept.template.as_bytes()) == kept.digest) {
         Some(kept) => kept.template,
@@ -35,7 +35,7 @@ pub(super) async fn once(
     };
     // Each use lets the result stay as long as the documents of a run do.
     let kept = Kept { digest: Digest::compute(template.as_bytes()), template };
-    invocation.runs.write_json(place, &kept).await?;
+    invocation.runs.write_json(object_key, &kept).await?;
     Ok(kept.template.into_bytes())
 }
 
@@ -51,9 +51,9 @@ pub async fn download(
 ) -> Result<Vec<u8>> {
     let version = url.version.as_deref().unwrap_or_default();
     let digest = Digest::compute(format!("{first} {url} {version}").as_bytes());
-    let place = format!("runs/~{digest}/{}/{}/nested.json", key.stack, key.region);
+    let object_key = format!("runs/~{digest}/{}/{}/nested.json", key.stack, key.region);
     let region = url.region.clone().unwrap_or_else(|| key.region.clone());
-    once(invocation, &place, Box::pin(read(invocation, url, region))).await
+    once(invocation, &object_key, Box::pin(read(invocation, url, region))).await
 }
 
 /// The bucket may belong to anybody, as those of AWS's solutions do.

@@ -10,7 +10,7 @@ use cdkd_core::state::Record;
 
 use crate::Aws;
 use crate::settings::{self, Settings};
-use crate::store::estate::{DeletedRecords, EstateStore, RegionReferences};
+use crate::store::catalog::{CatalogStore, DeletedRecords, RegionReferences};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};
 
@@ -26,14 +26,14 @@ pub struct IndexStore {
     pub(crate) aws: Rc<Aws>,
     pub(crate) settings: Rc<Settings>,
     pub(crate) state: StateBucket,
-    pub(crate) estate: EstateStore,
+    pub(crate) catalog: CatalogStore,
 }
 
 impl IndexStore {
     /// Reads the index of a region. Returns `None` if there is none or if it cannot be parsed.
     pub async fn read(&self, region: &Region) -> Result<Option<Index>> {
-        let place = index::place(&self.settings.prefix, region);
-        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &place).await? else {
+        let object_key = index::object_key(&self.settings.prefix, region);
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &object_key).await? else {
             return Ok(None);
         };
         Ok(match Index::parse(&object.body, region)? {
@@ -44,11 +44,14 @@ impl IndexStore {
 
     /// Creates the index of a region if there is none. Returns whether it was created.
     pub(super) async fn make(&self, mut index: Index) -> bool {
-        let place = index::place(&self.settings.prefix, index.region());
+        let object_key = index::object_key(&self.settings.prefix, index.region());
         index.touch(settings::now());
         let store = &self.aws.store;
         let bucket = &self.settings.state_bucket;
-        matches!(store.put(bucket, &place, index.to_bytes(), Condition::Absent).await, Ok(Written::Yes(_)))
+        matches!(
+            store.put(bucket, &object_key, index.to_bytes(), Condition::Absent).await,
+            Ok(Written::Yes(_))
+        )
     }
 
     /// Changes the index of a region, and tries again if another writer was faster. The index is not written
@@ -61,9 +64,9 @@ impl IndexStore {
         region: &Region,
         mut change: impl AsyncFnMut(&mut Index) -> Result<()>,
     ) -> Result<bool> {
-        let place = index::place(&self.settings.prefix, region);
+        let object_key = index::object_key(&self.settings.prefix, region);
         self.state
-            .change_derived(&place, async |body| {
+            .change_derived(&object_key, async |body| {
                 let (found, mut index) = match body.map(|body| Index::parse(body, region)).transpose()? {
                     Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
                     // The exports of the other stacks are only in their records now (requirement E39).
@@ -89,27 +92,28 @@ impl IndexStore {
 
     /// Creates the index of a region from its records.
     async fn index_from_records(&self, region: &Region) -> Result<Index> {
-        let (estate, references) = futures::join!(self.estate.list(), self.estate.references(region));
-        let extracts = self.estate.extracts(region, estate?.records_in_region(region), references).await;
+        let (catalog, references) = futures::join!(self.catalog.list(), self.catalog.references(region));
+        let extracts = self.catalog.extracts(region, catalog?.records_in_region(region), references).await;
         index_of(&extracts)
     }
 
     /// Creates the index of a region anew, without reading records that `references.json` knows, and deletes the old versions
     /// of both documents.
     pub async fn correct(&self, region: &Region) -> Result<()> {
-        let listed = self.estate.list().await?.records_in_region(region);
-        let known = self.estate.references(region).await;
-        let extracts = self.estate.extracts(region, listed, known).await;
+        let listed = self.catalog.list().await?.records_in_region(region);
+        let known = self.catalog.references(region).await;
+        let extracts = self.catalog.extracts(region, listed, known).await;
         self.change(region, async |index| {
             *index = index_of(&extracts)?;
             Ok(())
         })
         .await?;
-        self.estate.change_references(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
-        for place in
-            [index::place(&self.settings.prefix, region), extract::place(&self.settings.prefix, region)]
-        {
-            self.aws.store.purge(&self.settings.state_bucket, &place, true).await?;
+        self.catalog.change_references(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
+        for object_key in [
+            index::object_key(&self.settings.prefix, region),
+            extract::object_key(&self.settings.prefix, region),
+        ] {
+            self.aws.store.purge(&self.settings.state_bucket, &object_key, true).await?;
         }
         Ok(())
     }

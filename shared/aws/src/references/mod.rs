@@ -18,6 +18,7 @@ use cdkd_core::input::pending::PendingOutputs;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{ExportName, RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
+use cdkd_core::references::deleted::DeletedResources;
 use cdkd_core::references::dependents::{self, Dependents};
 use cdkd_core::references::export_state::{self, DroppedExports};
 use cdkd_core::references::extract::RecordReferences;
@@ -25,7 +26,6 @@ use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{Index, IndexEntry};
 use cdkd_core::references::planned_stacks::{Ahead, PlannedStacks};
 use cdkd_core::references::readers::Outputs;
-use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
@@ -39,7 +39,7 @@ use indexmap::IndexMap;
 use tokio::sync::OnceCell;
 
 use crate::references::cloudformation::{Exports, Lookup};
-use crate::store::estate::{Estate, RegionReferences};
+use crate::store::catalog::{RegionReferences, StackCatalog};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
@@ -47,27 +47,28 @@ use crate::{Invocation, settings, system};
 
 /// Carries out the effects with which a handshake looks at other stacks. Everything is read after the run has
 /// written its intent.
-pub struct EstateEffects<'a> {
+pub struct CatalogEffects<'a> {
     view: View<'a>,
     /// Makes scans run one after the other. They need the same records, and so each record is read only once.
     turn: tokio::sync::Mutex<()>,
 }
 
-impl<'a> EstateEffects<'a> {
+impl<'a> CatalogEffects<'a> {
     pub fn new(invocation: &'a Invocation) -> Self {
         Self { view: View::new(invocation), turn: tokio::sync::Mutex::default() }
     }
 }
 
-impl EffectHandler for EstateEffects<'_> {
+impl EffectHandler for CatalogEffects<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
             let invocation = self.view.invocation;
             Ok(match effect {
                 Effect::ReadLock(ref key) => {
-                    let place = key.lock(&invocation.settings.prefix);
+                    let object_key = key.lock(&invocation.settings.prefix);
                     // Most stacks are not locked, which only a listing can say for certain (requirement L17).
-                    if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &place).await? {
+                    if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &object_key).await?
+                    {
                         return Ok(Reply::Lock(None));
                     }
                     return LockAndJournal { invocation, key }.carry_out(effect.clone()).await;
@@ -84,9 +85,9 @@ impl EffectHandler for EstateEffects<'_> {
                     let _turn = self.turn.lock().await;
                     Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
                 }
-                Effect::FindDependents { producer, removed } => {
+                Effect::FindDependents { producer, deleted } => {
                     let _turn = self.turn.lock().await;
-                    Reply::Dependents(self.view.dependents(&producer, &removed).await?)
+                    Reply::Dependents(self.view.dependents(&producer, &deleted).await?)
                 }
                 other => return Err(unknown(&other)),
             })
@@ -115,7 +116,7 @@ pub struct View<'a> {
     records: RefCell<BTreeMap<RecordKey, Read>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     missing: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
-    estate: OnceCell<Estate>,
+    catalog: OnceCell<StackCatalog>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
     /// The run whose documents keep the exports of CloudFormation. It is `None` if CloudFormation is not
     /// asked.
@@ -135,7 +136,7 @@ impl<'a> View<'a> {
             records: RefCell::default(),
             extracts: RefCell::default(),
             missing: RefCell::default(),
-            estate: OnceCell::new(),
+            catalog: OnceCell::new(),
             locks: OnceCell::new(),
             fallback: None,
             pending: PendingOutputs::default(),
@@ -145,8 +146,8 @@ impl<'a> View<'a> {
     }
 
     /// Creates a view that uses an existing listing of the records and locks.
-    pub fn over(invocation: &'a Invocation, estate: &Estate) -> Self {
-        Self { estate: OnceCell::new_with(Some(estate.clone())), ..Self::new(invocation) }
+    pub fn over(invocation: &'a Invocation, catalog: &StackCatalog) -> Self {
+        Self { catalog: OnceCell::new_with(Some(catalog.clone())), ..Self::new(invocation) }
     }
 
     /// Creates a view that asks CloudFormation for what no record has, unless the options of the run forbid
@@ -182,7 +183,7 @@ impl<'a> View<'a> {
         let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
 
         let mut recorded = IndexMap::new();
-        for (name, places) in &reads.exports {
+        for (name, locations) in &reads.exports {
             match planned_stacks.export(own, name) {
                 Some(Ahead::Value(found)) => {
                     imported.exports.insert(name.clone(), found);
@@ -191,7 +192,7 @@ impl<'a> View<'a> {
                     imported.later_exports.insert(name.clone(), producer);
                 }
                 None => {
-                    recorded.insert(name, places);
+                    recorded.insert(name, locations);
                 }
             }
         }
@@ -320,8 +321,8 @@ impl<'a> View<'a> {
             }
 
             let mut error = resolver.not_found(name);
-            if let Some(place) = names.get(name).and_then(|places| places.first()) {
-                error = error.place(place);
+            if let Some(object_key) = names.get(name).and_then(|locations| locations.first()) {
+                error = error.location(object_key);
             }
             errors.push(match refused {
                 Some(why) => not_asked(error, why),
@@ -551,8 +552,8 @@ impl<'a> View<'a> {
         read
     }
 
-    async fn estate(&self) -> Result<&Estate> {
-        self.estate.get_or_try_init(|| self.invocation.estate.list()).await
+    async fn catalog(&self) -> Result<&StackCatalog> {
+        self.catalog.get_or_try_init(|| self.invocation.catalog.list()).await
     }
 
     /// Returns what the records of a region say about references.
@@ -561,10 +562,10 @@ impl<'a> View<'a> {
             if let Some(known) = self.extracts.borrow().get(region) {
                 return Ok(Rc::clone(known));
             }
-            let (estate, references) =
-                futures::join!(self.estate(), self.invocation.estate.references(region));
-            let listed = estate?.records_in_region(region);
-            let extracts = Rc::new(self.invocation.estate.extracts(region, listed, references).await);
+            let (catalog, references) =
+                futures::join!(self.catalog(), self.invocation.catalog.references(region));
+            let listed = catalog?.records_in_region(region);
+            let extracts = Rc::new(self.invocation.catalog.extracts(region, listed, references).await);
             self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)
         })
@@ -572,11 +573,11 @@ impl<'a> View<'a> {
 
     /// Returns what all records say about references, with one element for each region.
     pub async fn all_extracts(&self) -> Result<Vec<Rc<RegionReferences>>> {
-        let all = self.estate().await?.regions().into_iter().map(|region| async move {
+        let all = self.catalog().await?.regions().into_iter().map(|region| async move {
             let new = !self.extracts.borrow().contains_key(region);
             let extracts = self.extracts_of(region).await?;
             if new {
-                self.invocation.estate.remember_extracts(&extracts).await;
+                self.invocation.catalog.remember_extracts(&extracts).await;
             }
             Ok(extracts)
         });
@@ -590,9 +591,9 @@ impl<'a> View<'a> {
     }
 
     /// Searches all records for the stacks that hold one of the resources which a stack removes (requirement E48).
-    pub async fn dependents(&self, producer: &RecordKey, removed: &RemovedResources) -> Result<Dependents> {
+    pub async fn dependents(&self, producer: &RecordKey, deleted: &DeletedResources) -> Result<Dependents> {
         let records = self.extracts_for_scan(producer).await?;
-        dependents::find(producer, removed, records.iter().flat_map(|region| region.iter()))
+        dependents::find(producer, deleted, records.iter().flat_map(|region| region.iter()))
     }
 
     /// Returns the outputs that these records have now.
@@ -611,14 +612,14 @@ impl<'a> View<'a> {
     /// Returns the locks that other tools may hold. They have to be read before the records: if such a tool has removed its lock by
     /// then, its record is already written.
     pub async fn locks(&self) -> Result<Vec<(&RecordKey, Result<&Lock, &Error>)>> {
-        let estate = self.estate().await?;
+        let catalog = self.catalog().await?;
         let locks = self
             .locks
             .get_or_init(|| async {
                 // A lock with the `ETag` of one that was found to be cdkd's own is not read again.
                 let known = &self.invocation.aws.known_locks;
                 let (of_cdkd, unknown): (Vec<_>, Vec<_>) =
-                    estate.locks.iter().partition(|(_, etag)| known.borrow().contains(etag));
+                    catalog.locks.iter().partition(|(_, etag)| known.borrow().contains(etag));
                 known.replace(of_cdkd.into_iter().map(|(_, etag)| etag.clone()).collect());
 
                 let reads = unknown.into_iter().map(|(key, etag)| async move {
@@ -628,7 +629,7 @@ impl<'a> View<'a> {
                     }
                     (key.clone(), lock)
                 });
-                concurrently(crate::store::estate::IN_FLIGHT, reads).await
+                concurrently(crate::store::catalog::IN_FLIGHT, reads).await
             })
             .await;
 
@@ -659,7 +660,7 @@ impl<'a> View<'a> {
                 return Ok(Rc::clone(known));
             }
 
-            let lost = self.invocation.state.lost_records().missing_in(region, self.estate().await?).await?;
+            let lost = self.invocation.state.lost_records().missing_in(region, self.catalog().await?).await?;
             let extracts = Rc::new(RegionReferences::from_lost_records(region, &lost));
             self.missing.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::unadopted::Remains;
+use cdkd_core::references::unadopted::UnadoptedResources;
 use cdkd_core::resource_types::Service;
 use cdkd_core::{Code, Error, NextCommand, Result};
 use cdkd_http::stacks::{OnFailure, StackDriver, StackMessage, StackSettings, StackState, TemplateSource};
@@ -30,7 +30,7 @@ pub struct ProxyStack<'s> {
 struct Found {
     description: Value,
     content: Proxy,
-    remains: Remains,
+    unadopted: UnadoptedResources,
 }
 
 impl ProxyStack<'_> {
@@ -83,7 +83,7 @@ impl ProxyStack<'_> {
             return Err(not_a_proxy(key));
         }
 
-        // Remaining resources may have macros.
+        // Unadopted resources may have macros.
         let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await;
         let response = response.map_err(|failure| self.failed(failure, "read"))?;
         let template: Value =
@@ -94,7 +94,7 @@ impl ProxyStack<'_> {
         Ok(Some(Found {
             description,
             content: Proxy::from_template(&template),
-            remains: Remains::from_template(&template),
+            unadopted: UnadoptedResources::from_template(&template),
         }))
     }
 
@@ -135,14 +135,14 @@ impl ProxyStack<'_> {
                 }
                 return Err(Error::new(Code::ProvisioningFailed, message));
             }
-            let remains = found.as_ref().map(|proxy| proxy.remains.clone()).unwrap_or_default();
-            let sent = match (found, is_broken || next.is_empty() && remains.is_empty()) {
+            let unadopted = found.as_ref().map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
+            let sent = match (found, is_broken || next.is_empty() && unadopted.is_empty()) {
                 (Some(_), true) => self.driver().delete().await,
                 (Some(_), false) => {
-                    self.driver().update_template(self.template(&next, &remains).await?).await
+                    self.driver().update_template(self.template(&next, &unadopted).await?).await
                 }
                 (None, _) => {
-                    let template = self.template(&next, &remains).await?;
+                    let template = self.template(&next, &unadopted).await?;
                     self.driver()
                         .create(template, &StackSettings::default(), OnFailure::RollBack)
                         .await
@@ -150,8 +150,8 @@ impl ProxyStack<'_> {
                 }
             };
             match sent {
-                // A remaining resource has begun to change in the meantime.
-                Err(failure) if !remains.is_empty() && failure.stack_message() == StackMessage::Busy => {
+                // An unadopted resource has begun to change in the meantime.
+                Err(failure) if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy => {
                     continue;
                 }
                 Err(failure) if !may_be_repeated(&failure) => return Err(self.failed(failure, "change")),
@@ -162,11 +162,11 @@ impl ProxyStack<'_> {
         }
     }
 
-    async fn template(&self, content: &Proxy, remains: &Remains) -> Result<TemplateSource> {
+    async fn template(&self, content: &Proxy, unadopted: &UnadoptedResources) -> Result<TemplateSource> {
         let Session { invocation, key, run, .. } = self.session;
-        let place = run.stack_document(key, "proxy.json");
-        let template = remains.add_to(content.template(&invocation.settings.prefix));
-        invocation.runs.template_source(&place, &template).await
+        let object_key = run.stack_document(key, "proxy.json");
+        let template = unadopted.add_to(content.template(&invocation.settings.prefix));
+        invocation.runs.template_source(&object_key, &template).await
     }
 
     /// Returns why the last operation has failed.

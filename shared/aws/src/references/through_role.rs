@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn g3_the_missing_right_is_named() {
+    fn g3_the_missing_permission_is_named() {
         let (read, role) = read();
         let error = refused(Error::new(Code::AccessDenied, "no"), &read, &role);
         let said = format!("{} {}", error.message(), error.hint_text().unwrap());

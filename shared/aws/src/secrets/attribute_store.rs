@@ -40,8 +40,9 @@ impl SecretReader {
         response: &Response<'_>,
     ) -> Result<Value> {
         let redactor = self.redactor_for(flow);
-        let concealed =
-            self.edit_store(response.place.store, |store| response.conceal(&data, &redactor, store)).await;
+        let concealed = self
+            .edit_store(response.kept_response.store, |store| response.conceal(&data, &redactor, store))
+            .await;
         wipe(&mut data);
         concealed
     }
@@ -67,7 +68,7 @@ impl SecretReader {
         store: &str,
     ) -> Result<Map<String, Value>> {
         let place = (self.region.clone(), probed.secret.to_owned(), None, None);
-        // Each update of a remaining resource gives the secret a new value.
+        // Each update of an unadopted resource gives the secret a new value.
         let fetched = self.secret_with(&place, probed.secret, |_| false).await?;
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }

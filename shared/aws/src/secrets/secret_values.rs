@@ -95,9 +95,9 @@ impl SecretValues {
         generated: &[(Secret, Zeroizing<String>)],
     ) -> Result<SearchedSecrets> {
         let reads = secrets.iter().map(|secret| async move {
-            let Some((place, key)) = place(secret, region)? else { return Ok(None) };
-            let cell = Rc::clone(self.known.borrow_mut().entry(place.clone()).or_default());
-            cell.get_or_try_init(|| self.read(&place, &secret.token)).await?;
+            let Some((location, key)) = location(secret, region)? else { return Ok(None) };
+            let cell = Rc::clone(self.known.borrow_mut().entry(location.clone()).or_default());
+            cell.get_or_try_init(|| self.read(&location, &secret.token)).await?;
             Ok::<_, Error>(Some((secret, cell, key)))
         });
         let read = try_concurrently(AT_ONCE, reads).await?;
@@ -153,8 +153,8 @@ impl SecretValues {
         let known = self.known.borrow();
         let response = |lookup: &Lookup| {
             let Lookup::Token(token) = lookup else { return None };
-            let (place, _) = place(&Secret::own(token), region).ok()??;
-            let history = known.get(&place)?.get()?;
+            let (location, _) = location(&Secret::own(token), region).ok()??;
+            let history = known.get(&location)?.get()?;
             let newest = history.values.iter().find(|value| value.newest)?;
             let response = if history.secret {
                 LookupResult::Secret
@@ -172,12 +172,12 @@ impl SecretValues {
         let Some(versions) = &known.versions else { return false };
         let secret = known.secret();
         let Ok(region) = known.region.parse::<Region>() else { return true };
-        let Ok(Some((place, _))) = place(&secret, &region) else { return true };
-        let now = if place.parameter {
-            let client = ParameterStore::new(&self.aws.config, &place.region);
-            client.get(&place.id, false).await.map(|parameter| vec![parameter.version.to_string()])
+        let Ok(Some((location, _))) = location(&secret, &region) else { return true };
+        let now = if location.parameter {
+            let client = ParameterStore::new(&self.aws.config, &location.region);
+            client.get(&location.id, false).await.map(|parameter| vec![parameter.version.to_string()])
         } else {
-            SecretsManager::new(&self.aws.config, &place.region).staged_versions(&place.id).await
+            SecretsManager::new(&self.aws.config, &location.region).staged_versions(&location.id).await
         };
         match now {
             Ok(now) => now.iter().any(|version| !versions.contains(version)),
@@ -185,24 +185,25 @@ impl SecretValues {
         }
     }
 
-    async fn read(&self, place: &SecretLocation, token: &str) -> Result<History> {
-        let read = if place.parameter { self.parameter(place).await } else { self.secret(place).await };
+    async fn read(&self, location: &SecretLocation, token: &str) -> Result<History> {
+        let read =
+            if location.parameter { self.parameter(location).await } else { self.secret(location).await };
         match read {
             Ok(history) => Ok(history),
             // Nobody knows its values any more. The template still says where they stand.
             Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), secret: true }),
-            Err(failure) => Err(not_read(failure, token, &place.region)),
+            Err(failure) => Err(not_read(failure, token, &location.region)),
         }
     }
 
-    async fn secret(&self, place: &SecretLocation) -> Result<History, Failure> {
-        let client = SecretsManager::new(&self.aws.config, &place.region);
-        let reads = client.versions(&place.id).await?.into_iter().map(|version| {
+    async fn secret(&self, location: &SecretLocation) -> Result<History, Failure> {
+        let client = SecretsManager::new(&self.aws.config, &location.region);
+        let reads = client.versions(&location.id).await?.into_iter().map(|version| {
             let client = &client;
             let newest = version.is_current();
             let id = version.version_id;
             async move {
-                match client.value(&place.id, None, Some(&id)).await {
+                match client.value(&location.id, None, Some(&id)).await {
                     Ok(response) => {
                         let plain = Plaintext::new(response.secret_string.unwrap_or_default());
                         Ok(Some(Value { version: id, plain, newest }))
@@ -217,10 +218,10 @@ impl SecretValues {
         Ok(History { values: values.into_iter().flatten().collect(), secret: true })
     }
 
-    async fn parameter(&self, place: &SecretLocation) -> Result<History, Failure> {
-        let client = ParameterStore::new(&self.aws.config, &place.region);
+    async fn parameter(&self, location: &SecretLocation) -> Result<History, Failure> {
+        let client = ParameterStore::new(&self.aws.config, &location.region);
         let mut history = History { values: Vec::new(), secret: false };
-        let input = serde_json::json!({ "Name": place.id, "WithDecryption": true });
+        let input = serde_json::json!({ "Name": location.id, "WithDecryption": true });
         for parameter in client.list("GetParameterHistory", input).await? {
             history.secret |= parameter.is_secret();
             let plain = Plaintext::new(parameter.value);
@@ -241,7 +242,7 @@ fn is_missing(failure: &Failure) -> bool {
 }
 
 /// Returns where a secret is, and the key that the reference names. Returns `None` for a secret without a reference.
-fn place(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
+fn location(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
     // An attribute store also has values that are no secrets, and that their handler may return again.

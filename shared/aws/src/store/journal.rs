@@ -60,8 +60,8 @@ pub async fn read_journal_with_hint(
         let reads = last.iter().map(|(number, _)| {
             let folder = &folder;
             async move {
-                let place = journal::key(folder, *number);
-                let object = store.get(&settings.state_bucket, &place).await?;
+                let object_key = journal::key(folder, *number);
+                let object = store.get(&settings.state_bucket, &object_key).await?;
                 Ok::<_, Error>(object.map(|object| (*number, object.body)))
             }
         });

@@ -22,7 +22,7 @@ impl StateBucket {
 
     /// Reads the summary of a run that the log has shown.
     pub async fn summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
-        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.place).await? else {
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.object_key).await? else {
             let message = format!(
                 "the run `{}` was removed from the history of deploys while cdkd was reading it",
                 run.name
@@ -35,30 +35,30 @@ impl StateBucket {
     /// Adds the summary of a run to the log, unless its plan changes nothing.
     pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
         let Some((key, summary)) = summary else { return Ok(()) };
-        let place = key.place(&self.settings.prefix);
+        let object_key = key.object_key(&self.settings.prefix);
         self.aws
             .store
-            .put(&self.settings.state_bucket, &place, format::write(summary), Condition::Always)
+            .put(&self.settings.state_bucket, &object_key, format::write(summary), Condition::Always)
             .await
             .map(drop)
     }
 
     /// Notes that all stacks of a run have published.
     pub async fn log_completion(&self, run: &str) -> Result<()> {
-        let place = log::completion_marker(&self.settings.prefix, run, settings::now());
+        let object_key = log::completion_marker(&self.settings.prefix, run, settings::now());
         self.aws
             .store
-            .put(&self.settings.state_bucket, &place, b"{}".to_vec(), Condition::Always)
+            .put(&self.settings.state_bucket, &object_key, b"{}".to_vec(), Condition::Always)
             .await
             .map(drop)
     }
 
     /// Notes that a deploy has found nothing to change.
     pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
-        let place = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
+        let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
         self.aws
             .store
-            .put(&self.settings.state_bucket, &place, format::write(summary), Condition::Always)
+            .put(&self.settings.state_bucket, &object_key, format::write(summary), Condition::Always)
             .await
             .map(drop)
     }

@@ -7,7 +7,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::revision::log::listed_folder;
 use cdkd_core::revision::lost::{self, Evidence, Loss, LostRecord, StoredVersion, Traces, Versions};
-use cdkd_core::revision::restore::Restoration;
+use cdkd_core::revision::restore::RestoredRecord;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
@@ -15,7 +15,7 @@ use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::settings;
-use crate::store::estate::Estate;
+use crate::store::catalog::StackCatalog;
 use crate::store::records::{Loaded, RecordTree};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};
@@ -95,11 +95,11 @@ impl<'a> LostRecords<'a> {
     }
 
     /// Returns the lost records of the stacks of a region that a listing of the records lacks.
-    pub async fn missing_in(self, region: &Region, estate: &Estate) -> Result<Vec<LostRecord>> {
+    pub async fn missing_in(self, region: &Region, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
         let settings = &self.state.settings;
         let folder = listed_folder(&settings.prefix);
         let names = self.state.aws.store.folders(&settings.state_bucket, &folder).await?;
-        let listed: BTreeSet<&RecordKey> = estate.records.iter().map(|(key, _)| key).collect();
+        let listed: BTreeSet<&RecordKey> = catalog.records.iter().map(|(key, _)| key).collect();
 
         let stacks = names.iter().filter_map(|name| name.parse::<StackName>().ok());
         let keys =
@@ -112,9 +112,9 @@ impl<'a> LostRecords<'a> {
     }
 
     /// Returns all lost records of the installation.
-    pub async fn all(self, estate: &Estate) -> Result<Vec<LostRecord>> {
+    pub async fn all(self, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
         let mut stacks = self.traces_below(&listed_folder(&self.state.settings.prefix)).await?;
-        for (key, _) in estate.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
+        for (key, _) in catalog.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
             stacks.entry(key.clone()).or_default();
         }
 
@@ -132,17 +132,17 @@ impl<'a> LostRecords<'a> {
     }
 
     /// Writes a record in the place of a lost one, as its latest version. The caller holds the lock.
-    pub async fn replace(self, lost: &LostRecord, restoration: &Restoration) -> Result<()> {
+    pub async fn replace(self, lost: &LostRecord, restored_record: &RestoredRecord) -> Result<()> {
         let store = &self.state.aws.store;
         let bucket = &self.state.settings.state_bucket;
-        let place = lost.key.state(&self.state.settings.prefix);
+        let object_key = lost.key.state(&self.state.settings.prefix);
 
-        let mut record = restoration.record.clone();
+        let mut record = restored_record.record.clone();
         record.touch(settings::now());
         let condition =
             lost.current.as_ref().map_or(Condition::Absent, |current| Condition::Matches(&current.etag));
-        if let Written::Yes(etag) = store.put(bucket, &place, record.to_bytes(), condition).await?
-            && (!restoration.is_deleted || store.delete_matching(bucket, &place, &etag).await?)
+        if let Written::Yes(etag) = store.put(bucket, &object_key, record.to_bytes(), condition).await?
+            && (!restored_record.is_deleted || store.delete_matching(bucket, &object_key, &etag).await?)
         {
             return Ok(());
         }
@@ -159,7 +159,7 @@ impl<'a> LostRecords<'a> {
         }
 
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
-        self.replace(&removed, &Restoration::from_present(&removed, |_| false)?).await
+        self.replace(&removed, &RestoredRecord::from_present(&removed, |_| false)?).await
     }
 
     /// Turns a record that was just read into an error if it has taken the place of the one that cdkd has written last.
@@ -211,17 +211,17 @@ impl<'a> LostRecords<'a> {
         let settings = &self.state.settings;
         let store = &self.state.aws.store;
         let bucket = &settings.state_bucket;
-        let place = key.state(&settings.prefix);
+        let object_key = key.state(&settings.prefix);
 
-        let listed = self.latest_versions(&place).await?;
+        let listed = self.latest_versions(&object_key).await?;
         let current = listed.iter().find(|object| object.current);
         let earlier = listed.iter().filter(|object| !object.current);
 
-        let place = &place;
+        let object_key = &object_key;
         let read = |object: &StoredObject| {
             let version = object.version.clone().unwrap_or_default();
             async move {
-                let found = store.get_listed(bucket, place, &version).await?;
+                let found = store.get_listed(bucket, object_key, &version).await?;
                 Ok::<_, Error>(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
             }
         };
@@ -245,9 +245,10 @@ impl<'a> LostRecords<'a> {
     }
 
     /// Lists the latest versions of one object, the newest first. A listing of its folder may be filled by other objects.
-    async fn latest_versions(self, place: &str) -> Result<Vec<StoredObject>> {
-        let page = self.state.aws.store.list_versions(&self.state.settings.state_bucket, place, None).await?;
-        Ok(page.versions.into_iter().filter(|object| object.key == place).collect())
+    async fn latest_versions(self, object_key: &str) -> Result<Vec<StoredObject>> {
+        let page =
+            self.state.aws.store.list_versions(&self.state.settings.state_bucket, object_key, None).await?;
+        Ok(page.versions.into_iter().filter(|object| object.key == object_key).collect())
     }
 
     /// Returns when the command line tool has last destroyed a stack, as far as it has left a trace of that.

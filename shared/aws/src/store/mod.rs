@@ -10,9 +10,9 @@
 //! either (requirement L17).
 
 pub mod buckets;
+pub mod catalog;
 mod early;
 mod entering;
-pub mod estate;
 pub mod journal;
 mod log;
 pub mod lost_records;

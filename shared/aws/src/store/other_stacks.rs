@@ -27,7 +27,7 @@ impl<'a> OtherStacks<'a> {
     }
 
     async fn read(&self) -> Result<Vec<Resource>> {
-        let keys: Vec<_> = self.invocation.estate.list().await?.into_keys().collect();
+        let keys: Vec<_> = self.invocation.catalog.list().await?.into_keys().collect();
         let mut listed = Vec::new();
         for keys in keys.chunks(IN_MEMORY) {
             for (_, record) in self.invocation.state.other_records().read_all(keys.to_vec()).await {

@@ -1,4 +1,4 @@
-//! Checks that an existing resource belongs to no other stack, before a run imports it or takes it back.
+//! Checks that an existing resource belongs to no other stack, before a run imports or reuses it.
 
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
@@ -47,7 +47,7 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
     check_not_in_cloudformation(invocation, wanted).await?;
 
     let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
-    let keys = invocation.estate.list().await?.into_keys();
+    let keys = invocation.catalog.list().await?.into_keys();
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
         let record = invocation.state.other_records().read(&key).await?;
         Ok::<_, Error>((key, record))

@@ -102,8 +102,12 @@ impl EffectHandler for LockAndJournal<'_> {
                     )
                 }
                 Effect::WriteJournal { number, entries } => {
-                    let place = journal::key(&journal, number);
-                    written(store.put(bucket, &place, journal::to_bytes(&entries), Condition::Absent).await?)
+                    let object_key = journal::key(&journal, number);
+                    written(
+                        store
+                            .put(bucket, &object_key, journal::to_bytes(&entries), Condition::Absent)
+                            .await?,
+                    )
                 }
                 Effect::RemoveEntry { number } => {
                     store.purge(bucket, &journal::key(&journal, number), false).await?;

@@ -14,7 +14,7 @@ use cdkd_core::state::tree::{NESTED, merge};
 use cdkd_core::state::{Change, Record, conversion};
 use serde::Deserialize;
 
-use crate::store::estate::IN_FLIGHT;
+use crate::store::catalog::IN_FLIGHT;
 use crate::store::state::StateBucket;
 use crate::store::{Changed, Object};
 use crate::tasks::concurrently;
@@ -94,8 +94,8 @@ impl StateBucket {
 
 impl Records<'_> {
     /// Reads an object of the state bucket.
-    async fn get(self, place: &str) -> Result<Option<Object>> {
-        self.state.aws.store.get(&self.state.settings.state_bucket, place).await
+    async fn get(self, object_key: &str) -> Result<Option<Object>> {
+        self.state.aws.store.get(&self.state.settings.state_bucket, object_key).await
     }
 
     /// Reads the record of a stack. If there is none, looks where version 1 stored it.
@@ -107,14 +107,14 @@ impl Records<'_> {
             let settings = &self.state.settings;
             let store = &self.state.aws.store;
             let bucket = &settings.state_bucket;
-            let place = key.state(&settings.prefix);
-            let mut found = store.get_version(bucket, &place, None).await?;
+            let object_key = key.state(&settings.prefix);
+            let mut found = store.get_version(bucket, &object_key, None).await?;
             let mut listed = Vec::new();
             if found.is_none() {
                 // The listing shows both a record that S3 does not find yet (requirement L17) and one of version 1.
                 listed = store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack)).await?;
-                if listed.iter().any(|object| object.key == place) {
-                    found = self.get(&place).await?;
+                if listed.iter().any(|object| object.key == object_key) {
+                    found = self.get(&object_key).await?;
                 }
             }
             if let Some(object) = found {
@@ -123,9 +123,9 @@ impl Records<'_> {
                     lost::is_doubtful(key, &record, object.last_modified, object.nonce.is_some());
                 return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
             }
-            let place = key.legacy_state(&settings.prefix);
-            if listed.iter().any(|object| object.key == place)
-                && let Some(object) = self.get(&place).await?
+            let object_key = key.legacy_state(&settings.prefix);
+            if listed.iter().any(|object| object.key == object_key)
+                && let Some(object) = self.get(&object_key).await?
             {
                 let record = (self.parse)(&object.body, key)?;
                 // The key of such a record does not contain the region. So the record counts only if it names the
@@ -150,8 +150,8 @@ impl Records<'_> {
         struct Body {
             region: Option<Region>,
         }
-        let place = format!("{}/{stack}/state.json", self.state.settings.prefix);
-        let object = self.get(&place).await?;
+        let object_key = format!("{}/{stack}/state.json", self.state.settings.prefix);
+        let object = self.get(&object_key).await?;
         Ok(object.and_then(|object| serde_json::from_slice::<Body>(&object.body).ok()?.region))
     }
 
@@ -162,8 +162,8 @@ impl Records<'_> {
             return Ok(loaded.map_or(Seen::Gone, |loaded| Seen::Now(Box::new(loaded.record))));
         };
         let bucket = &self.state.settings.state_bucket;
-        let place = key.state(&self.state.settings.prefix);
-        Ok(match self.state.aws.store.get_if_changed(bucket, &place, &etag).await? {
+        let object_key = key.state(&self.state.settings.prefix);
+        Ok(match self.state.aws.store.get_if_changed(bucket, &object_key, &etag).await? {
             Changed::No => Seen::NotModified,
             Changed::Gone => Seen::Gone,
             Changed::Now(body) => Seen::Now(Box::new((self.parse)(&body, key)?)),
@@ -241,8 +241,8 @@ impl Records<'_> {
         let folder = format!("{}/{}~", settings.prefix, root.stack);
         let listed = self.state.aws.store.list(&settings.state_bucket, &folder).await?;
         let keys = listed.iter().filter_map(|object| {
-            let place = object.key.strip_prefix(&settings.prefix)?.strip_prefix('/')?;
-            let (stack, region) = place.strip_suffix("/state.json")?.split_once('/')?;
+            let object_key = object.key.strip_prefix(&settings.prefix)?.strip_prefix('/')?;
+            let (stack, region) = object_key.strip_suffix("/state.json")?.split_once('/')?;
             RecordKey::parse(stack, region).ok()
         });
         Ok(keys.filter(|nested| nested.region == root.region).collect())
@@ -267,8 +267,8 @@ impl Records<'_> {
 
     /// Reads the lock of a stack. Returns `None` if nobody holds it.
     pub async fn read_lock(self, key: &RecordKey) -> Result<Option<Lock>> {
-        let place = key.lock(&self.state.settings.prefix);
-        let object = self.get(&place).await?;
+        let object_key = key.lock(&self.state.settings.prefix);
+        let object = self.get(&object_key).await?;
         object.map(|object| Lock::parse(&object.body, key)).transpose()
     }
 }

@@ -59,9 +59,9 @@ impl<'a> Revisions<'a> {
     /// Fails as [`RevisionSource::read`].
     pub fn read(self, source: &'a RevisionSource, mut fetched: Fetched) -> Pending<'a, Result<Revision>> {
         Box::pin(async move {
-            let mut places = source.places();
-            places.retain(|place| !fetched.contains_key(place));
-            fetched.extend(self.fetch(places).await?);
+            let mut object_keys = source.object_keys();
+            object_keys.retain(|object_key| !fetched.contains_key(object_key));
+            fetched.extend(self.fetch(object_keys).await?);
             source.read(&fetched)
         })
     }
@@ -80,18 +80,18 @@ impl<'a> Revisions<'a> {
         self.read(source, Fetched::new()).await.map(|revision| revision.construct_paths()).unwrap_or_default()
     }
 
-    async fn fetch(self, places: impl IntoIterator<Item = String>) -> Result<Fetched> {
-        let reads = places.into_iter().map(|place| async move {
-            let object = self.store.get(self.bucket, &place).await?;
-            Ok::<_, Error>(object.map(|object| (place, object.body)))
+    async fn fetch(self, object_keys: impl IntoIterator<Item = String>) -> Result<Fetched> {
+        let reads = object_keys.into_iter().map(|object_key| async move {
+            let object = self.store.get(self.bucket, &object_key).await?;
+            Ok::<_, Error>(object.map(|object| (object_key, object.body)))
         });
         Ok(try_concurrently(UNLIMITED, reads).await?.into_iter().flatten().collect())
     }
 
     /// Writes a revision. That has no effect until a record names it.
     pub async fn write(self, revision: &EncodedRevision) -> Result<()> {
-        let place = self.key.revision(self.prefix, &revision.digest);
-        self.store.put(self.bucket, &place, revision.body.clone(), Condition::Always).await.map(drop)
+        let object_key = self.key.revision(self.prefix, &revision.digest);
+        self.store.put(self.bucket, &object_key, revision.body.clone(), Condition::Always).await.map(drop)
     }
 
     /// Lists all versions of the revisions and templates of the stack itself.
@@ -136,10 +136,11 @@ impl<'a> Revisions<'a> {
             let marker = history::trimmed_marker(self.key, self.prefix);
             self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await?;
         }
-        let dropped: Vec<String> = dropped.iter().map(|entry| entry.place(self.key, self.prefix)).collect();
-        let is_needed = |place: &String| match history::owner(place, self.prefix) {
-            Some(_) => !dropped.contains(place),
-            None => kept.iter().any(|entry| *place == self.key.revision(self.prefix, &entry.before)),
+        let dropped: Vec<String> =
+            dropped.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
+        let is_needed = |object_key: &String| match history::owner(object_key, self.prefix) {
+            Some(_) => !dropped.contains(object_key),
+            None => kept.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before)),
         };
         listed.retain(|object| {
             !object.current
@@ -157,7 +158,7 @@ impl<'a> Revisions<'a> {
             let mut kept = vec![history::trimmed_marker(self.key, self.prefix)];
             for entry in &history.entries {
                 kept.extend([
-                    entry.place(self.key, self.prefix),
+                    entry.object_key(self.key, self.prefix),
                     self.key.revision(self.prefix, &entry.before),
                 ]);
             }
@@ -168,14 +169,14 @@ impl<'a> Revisions<'a> {
 
     /// Reads a revision that the history names. Returns `None` if it is no longer kept.
     pub async fn read_earlier(self, digest: &Digest) -> Result<Option<Revision>> {
-        let place = self.key.revision(self.prefix, digest);
+        let object_key = self.key.revision(self.prefix, digest);
         let found = self
             .store
-            .get(self.bucket, &place)
+            .get(self.bucket, &object_key)
             .await?
             .filter(|object| Digest::compute(&object.body) == *digest);
         let read = found.map(|object| format::read(&object.body)).transpose();
-        read.map_err(|why| why.into_error(&format!("`{place}`"), "roll back to another deploy"))
+        read.map_err(|why| why.into_error(&format!("`{object_key}`"), "roll back to another deploy"))
     }
 
     pub async fn history(self) -> Result<History> {
@@ -186,17 +187,17 @@ impl<'a> Revisions<'a> {
     }
 
     pub async fn write_entry(self, key: &EntryKey, entry: &StoredEntry) -> Result<()> {
-        let place = key.place(self.key, self.prefix);
-        self.store.put(self.bucket, &place, format::write(entry), Condition::Always).await.map(drop)
+        let object_key = key.object_key(self.key, self.prefix);
+        self.store.put(self.bucket, &object_key, format::write(entry), Condition::Always).await.map(drop)
     }
 
     /// Notes in the last entry, if it is that of this run, that the run has rolled the stack back.
-    pub async fn mark_undone(self, run: &str) -> Result<()> {
+    pub async fn mark_rolled_back(self, run: &str) -> Result<()> {
         let Some(key) = self.history().await?.entries.pop().filter(|key| key.run == run) else {
             return Ok(());
         };
         let entry = self.read_entry(&key).await?;
-        self.write_entry(&key, &StoredEntry { is_undone: true, ..entry }).await
+        self.write_entry(&key, &StoredEntry { is_rolled_back: true, ..entry }).await
     }
 
     /// Notes that the last deploy has failed.
@@ -232,14 +233,14 @@ impl<'a> Revisions<'a> {
 
     /// Reads an entry that a listing has shown.
     pub async fn read_entry(self, key: &EntryKey) -> Result<StoredEntry> {
-        let place = key.place(self.key, self.prefix);
-        let Some(object) = self.store.get(self.bucket, &place).await? else {
+        let object_key = key.object_key(self.key, self.prefix);
+        let Some(object) = self.store.get(self.bucket, &object_key).await? else {
             let message =
                 format!("another run changed the history of {} while cdkd was reading it", self.key);
             return Err(Error::new(Code::PlanOutdated, message).hint("run the command again"));
         };
         format::read(&object.body)
-            .map_err(|why| why.into_error(&format!("`{place}`"), "roll back to a later deploy"))
+            .map_err(|why| why.into_error(&format!("`{object_key}`"), "roll back to a later deploy"))
     }
 
     /// Deletes versions by their ids. So a request that arrives late cannot delete what a later run has written.

@@ -201,10 +201,11 @@ impl RunDocuments<'_> {
             if let Some(config) = self.known::<RunConfig>() {
                 return self.read_templates_ahead(&config, &stack.key()).await;
             }
-            let place = self.run.document(RunConfig::NAME);
-            let Ok(body) = self.body(&place).await else { return };
-            let config: Result<RunConfig> = run::read(&place, &body, self.run.documents.get(RunConfig::NAME));
-            self.runs.read_ahead.borrow_mut().insert(place, body);
+            let object_key = self.run.document(RunConfig::NAME);
+            let Ok(body) = self.body(&object_key).await else { return };
+            let config: Result<RunConfig> =
+                run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));
+            self.runs.read_ahead.borrow_mut().insert(object_key, body);
             if let Ok(config) = config {
                 self.read_templates_ahead(&config, &stack.key()).await;
             }
@@ -402,9 +403,9 @@ impl RunDocuments<'_> {
             let stack = config.deploy()?.stack(key)?.clone();
             let templates = &stack.templates;
             let reads = templates.digests.iter().map(|(path, digest)| async move {
-                let place = templates.key_of(self.run, &path.record_key(key));
-                let body = self.body(&place).await?;
-                run::check(&place, &body, Some(digest))?;
+                let object_key = templates.key_of(self.run, &path.record_key(key));
+                let body = self.body(&object_key).await?;
+                run::check(&object_key, &body, Some(digest))?;
                 Ok::<_, Error>((path.clone(), body))
             });
             let templates = try_concurrently(IN_FLIGHT, reads).await?;

@@ -27,7 +27,7 @@ struct RecordTags {
 pub struct StackRecordStore {
     invocation: Invocation,
     records: stack_records::StackRecords,
-    places: BTreeMap<StackPath, RecordTags>,
+    tags_by_path: BTreeMap<StackPath, RecordTags>,
     /// The paths of the records that were deleted here.
     gone: BTreeSet<StackPath>,
     /// Whether the history says that the last deploy has failed. Only the first invocation of a run knows that.
@@ -87,9 +87,9 @@ impl StackRecordStore {
     fn new(invocation: &Invocation, key: &RecordKey, tree: RecordTree, changes: &[Change]) -> Self {
         let is_doubtful = tree.is_doubtful();
         let mut stored = BTreeMap::new();
-        let mut places = BTreeMap::new();
+        let mut tags_by_path = BTreeMap::new();
         for (path, Loaded { record, etag, legacy, .. }) in tree.0 {
-            places.insert(path.clone(), RecordTags { etag, legacy });
+            tags_by_path.insert(path.clone(), RecordTags { etag, legacy });
             stored.insert(path, record);
         }
 
@@ -101,7 +101,7 @@ impl StackRecordStore {
         Self {
             invocation: invocation.clone(),
             records,
-            places,
+            tags_by_path,
             gone: BTreeSet::new(),
             has_failed_deploy: false,
             is_doubtful,
@@ -149,7 +149,7 @@ impl StackRecordStore {
         }
         self.records.prune();
         let stored = self.records.all_stored();
-        self.places.retain(|path, _| stored.contains_key(path));
+        self.tags_by_path.retain(|path, _| stored.contains_key(path));
         Ok(changed)
     }
 
@@ -181,8 +181,8 @@ impl StackRecordStore {
         let settings = &self.invocation.settings;
         let store = &self.invocation.aws.store;
         let at = key.state(&settings.prefix);
-        let place = self.places.entry(path.to_owned()).or_default();
-        let condition = place.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
+        let record_tags = self.tags_by_path.entry(path.to_owned()).or_default();
+        let condition = record_tags.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
         let written = match store.put(&settings.state_bucket, &at, record.to_bytes(), condition).await {
             // Only the response may be lost. Without the new `ETag`, each later write of this invocation would fail.
             Err(error) if error.code() == Code::ServiceUnavailable => {
@@ -194,10 +194,10 @@ impl StackRecordStore {
             written => written?,
         };
         match written {
-            Written::Yes(etag) => place.etag = Some(etag),
+            Written::Yes(etag) => record_tags.etag = Some(etag),
             Written::Lost | Written::Gone => return Err(conflict(&key)),
         }
-        if let Some(etag) = place.legacy.take() {
+        if let Some(etag) = record_tags.legacy.take() {
             // The record has moved. Since the write above, only its new place counts.
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }
@@ -207,16 +207,16 @@ impl StackRecordStore {
     /// Deletes the record of the stack at a path.
     async fn remove(&mut self, path: &StackPath) -> Result<()> {
         self.gone.insert(path.to_owned());
-        let Some(place) = self.places.remove(path) else { return Ok(()) };
+        let Some(record_tags) = self.tags_by_path.remove(path) else { return Ok(()) };
         let key = self.key_of(path);
         let settings = &self.invocation.settings;
         let store = &self.invocation.aws.store;
-        if let Some(etag) = place.etag
+        if let Some(etag) = record_tags.etag
             && !store.delete_matching(&settings.state_bucket, &key.state(&settings.prefix), &etag).await?
         {
             return Err(conflict(&key));
         }
-        if let Some(etag) = place.legacy {
+        if let Some(etag) = record_tags.legacy {
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }
         Ok(())

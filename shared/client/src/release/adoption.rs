@@ -1,4 +1,4 @@
-//! Undoes an adoption that has failed or was stopped: CloudFormation gets its template and its stack policy back.
+//! Rolls back an adoption that has failed or was stopped: CloudFormation gets its template and its stack policy back.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub enum InCloudFormation {
     /// It has no such stack, or only a proxy stack.
     Nothing,
     Deployed,
-    /// An adoption has begun, and has neither ended nor been undone.
+    /// An adoption has begun, and has neither ended nor been rolled back.
     BeingAdopted,
 }
 
@@ -101,8 +101,8 @@ impl<'c> ReleasedStack<'c> {
         Ok(tree)
     }
 
-    /// Refuses to undo an adoption after which cdkd has changed the stack. CloudFormation would not know of these changes.
-    pub(super) async fn check_undoing(
+    /// Refuses to roll back an adoption after which cdkd has changed the stack. CloudFormation would not know of these changes.
+    pub(super) async fn check_adoption_rollback(
         &self,
         root: &RecordKey,
         records: &BTreeMap<StackPath, Record>,
@@ -139,7 +139,7 @@ impl<'c> ReleasedStack<'c> {
     }
 
     /// Gives the stack and its nested stacks back what they had. The root comes last, so a later try finds what is left to do.
-    pub(super) async fn undo_adoption(&self) -> Result<()> {
+    pub(super) async fn roll_back_adoption(&self) -> Result<()> {
         for (_, stack) in self.tree().await?.iter().rev() {
             let Some(found) = stack.wait_until_idle().await? else { continue };
             if let Some(template) = stack.template().await?.filter(is_being_adopted) {
@@ -156,9 +156,9 @@ impl<'c> ReleasedStack<'c> {
         let template = self.harmless_template(found, adopting).await?;
         let source = self.source(&template).await?;
         let of_owner = self.policy_to_restore(adopting).await?;
-        let for_undo = stack_policy::for_undo(adopting);
+        let for_rollback = stack_policy::for_rollback(adopting);
         let options = UpdateOptions {
-            policy_during_update: Some(&for_undo),
+            policy_during_update: Some(&for_rollback),
             policy: of_owner.as_deref(),
             ..UpdateOptions::default()
         };

@@ -2,7 +2,7 @@
 
 use cdkd_core::assembly::stack_policy::ALLOW_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::unadopted::Remains;
+use cdkd_core::references::unadopted::UnadoptedResources;
 use cdkd_core::release::{Deployed, ImportedResource};
 use cdkd_core::template::for_cloudformation::{is_retained, retained};
 use cdkd_http::stacks::{ChangeSetKind, StackSettings};
@@ -74,7 +74,7 @@ impl ReleasedStack<'_> {
     }
 
     /// Makes a proxy stack give up the resources that it has imported, and deletes any other stack. All of them are retained.
-    pub(super) async fn undo_import(&self) -> Result<()> {
+    pub(super) async fn roll_back_import(&self) -> Result<()> {
         let template = match self.wait_until_idle().await? {
             Some(found) if status(&found) != "REVIEW_IN_PROGRESS" => {
                 self.template().await?.unwrap_or_default()
@@ -86,8 +86,8 @@ impl ReleasedStack<'_> {
             return Ok(());
         }
         self.set_policy(ALLOW_ALL).await?;
-        let of_proxy =
-            Remains::from_template(&template).add_to(Proxy::from_template(&template).template(prefix));
+        let of_proxy = UnadoptedResources::from_template(&template)
+            .add_to(Proxy::from_template(&template).template(prefix));
         self.update_and_wait(&of_proxy).await?;
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());

@@ -3,7 +3,7 @@
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
 use cdkd_core::assembly::stack_policy::DENY_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::unadopted::Remains;
+use cdkd_core::references::unadopted::UnadoptedResources;
 use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use serde_json::Value;
@@ -32,7 +32,7 @@ impl Client {
         let is_new = found.as_ref().is_none_or(|found| status(found) == "REVIEW_IN_PROGRESS");
         let template = if is_new { None } else { stack.template().await? }.unwrap_or_default();
 
-        let has_macros = Remains::from_template(&template).has_macros();
+        let has_macros = UnadoptedResources::from_template(&template).has_macros();
         let processed = if has_macros { stack.template_at(TemplateStage::Processed).await? } else { None };
         Ok(Target { stack, found, is_new, template, processed: processed.unwrap_or_default() })
     }
@@ -80,7 +80,7 @@ impl Target<'_> {
     fn whole(&self, template: &Value) -> Value {
         let Some(prefix) = proxy::owner(&self.template) else { return template.clone() };
         let with_exports = Proxy::from_template(&self.template).template_with(prefix, template);
-        Remains::from_template(&self.template).add_to_import(with_exports, &self.processed)
+        UnadoptedResources::from_template(&self.template).add_to_import(with_exports, &self.processed)
     }
 
     pub async fn import(&self, plan: &HandBack) -> Result<()> {
@@ -90,13 +90,13 @@ impl Target<'_> {
             if self.template == self.whole(&plan.template) && is_complete(found) {
                 return stack.set_policy(DENY_ALL).await;
             }
-            stack.undo_import().await?;
+            stack.roll_back_import().await?;
         }
 
         for (template, resources) in plan.imports() {
             if let Err(error) = stack.import(&self.whole(&template), resources).await {
                 if stack.wait_until_idle().await?.is_some() {
-                    stack.undo_import().await?;
+                    stack.roll_back_import().await?;
                 }
                 return Err(error);
             }

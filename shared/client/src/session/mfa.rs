@@ -11,7 +11,7 @@ use aws_credential_types::Credentials;
 use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
 
-/// How many profiles may follow each other. A longer chain is a circle, which the SDK reports.
+/// How many profiles may follow each other. A longer chain is a cycle, which the SDK reports.
 pub(crate) const LONGEST_CHAIN: usize = 16;
 
 /// Returns the profiles whose roles are assumed one after the other, from the first one with `mfa_serial` to the one of this

@@ -47,7 +47,7 @@ impl ProfileFiles {
     /// Returns the file and the line that set a region.
     pub fn place_of_region(&self, region: &str) -> Option<String> {
         let mut regions = self.config.regions.iter().chain(&self.credentials.regions);
-        regions.find(|setting| setting.region == region).map(|setting| setting.place.clone())
+        regions.find(|setting| setting.region == region).map(|setting| setting.location.clone())
     }
 
     /// Returns a sentence for each setting of a sign-in whose value is in quotes.
@@ -74,7 +74,7 @@ struct ProfileFile {
 struct RegionSetting {
     region: String,
     /// The file and the line.
-    place: String,
+    location: String,
 }
 
 /// Whether a value is in quotes. Unlike a shell, the tools of AWS keep them.
@@ -113,7 +113,7 @@ impl ProfileFile {
             let line = line.trim_start_matches('\u{feff}');
             let indent = line.chars().take_while(|letter| letter.is_whitespace()).count();
             let content = without_comment(line).trim();
-            let place = || format!("{name}, line {}", index + 1);
+            let location = || format!("{name}, line {}", index + 1);
             if content.is_empty() {
                 continue;
             }
@@ -125,7 +125,9 @@ impl ProfileFile {
                 match section {
                     Some(section) => file.add_line(&format!("[{section}]")),
                     // CDK would give the keys below it to the profile above, which may be that of another account.
-                    None => drop(file.error.get_or_insert_with(|| format!("{}: a `]` is missing", place()))),
+                    None => {
+                        file.error.get_or_insert_with(|| format!("{}: a `]` is missing", location()));
+                    }
                 }
                 continue;
             }
@@ -133,11 +135,11 @@ impl ProfileFile {
             let Some((key, value)) = setting(content).filter(|_| is_in_section) else {
                 if file.error.is_none() {
                     file.warnings
-                        .push(format!("{} is ignored, because it is not a setting of a profile", place()));
+                        .push(format!("{} is ignored, because it is not a setting of a profile", location()));
                 }
                 continue;
             };
-            file.note_setting(&key, value, place());
+            file.note_setting(&key, value, location());
             group.take_if(|group| indent <= group.indent);
             match &mut group {
                 Some(group) => {
@@ -157,16 +159,16 @@ impl ProfileFile {
     }
 
     /// Remembers where a setting is, in case that the sign-in fails because of it.
-    fn note_setting(&mut self, key: &str, value: &str, place: String) {
+    fn note_setting(&mut self, key: &str, value: &str, location: String) {
         let is_for_sign_in = ["aws_", "sso_", "role_arn", "source_profile", "mfa_serial"]
             .iter()
             .any(|start| key.starts_with(start));
 
         if key == "region" {
-            self.regions.push(RegionSetting { region: value.to_owned(), place });
+            self.regions.push(RegionSetting { region: value.to_owned(), location });
         } else if is_for_sign_in && is_quoted(value) {
             self.quoted_settings
-                .push(format!("{place} has its value in quotes, which count as part of the value"));
+                .push(format!("{location} has its value in quotes, which count as part of the value"));
         }
     }
 

@@ -73,7 +73,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
                 counts.add(&name)?;
             }
             if kind.is_symlink() && !is_in_context {
-                // The link leads nowhere, or it is the last one of a circle that the system follows.
+                // The link leads nowhere, or it is the last one of a cycle that the system follows.
                 let Ok(target) = fs::metadata(&path) else { continue };
                 kind = target.file_type();
             }
@@ -96,7 +96,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
     Ok(files)
 }
 
-/// Counts files and links while they are found, because circles of links can multiply them beyond all bounds.
+/// Counts files and links while they are found, because cycles of links can multiply them beyond all bounds.
 #[derive(Default)]
 struct Counts {
     all: u64,

@@ -205,7 +205,7 @@ pub fn note_name_sources(
         }
     }
 
-    // A remaining resource can get a hidden value only from another remaining one.
+    // An unadopted resource can get a hidden value only from another remaining one.
     let drawn = drawn_names::find(&templates, &foreign_reads, &exists)
         .into_iter()
         .map(|DrawnName { source, .. }| source);

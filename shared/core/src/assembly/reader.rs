@@ -153,8 +153,11 @@ impl AssemblyReader {
             ));
         };
         let bytes = match (document, &purpose) {
-            (Some(bytes), Purpose::Template { name, .. }) => yaml::to_json(to_utf8(bytes))
-                .map_err(|error| error.detail("path", path).place(&TemplateLocation::stack(name.as_str())))?,
+            (Some(bytes), Purpose::Template { name, .. }) => {
+                yaml::to_json(to_utf8(bytes)).map_err(|error| {
+                    error.detail("path", path).location(&TemplateLocation::stack(name.as_str()))
+                })?
+            }
             // If the stack is selected later, its template is read again and refused then.
             (Some(bytes), Purpose::Candidate) => match yaml::to_json(to_utf8(bytes)) {
                 Ok(template) => template,
@@ -231,9 +234,9 @@ impl AssemblyReader {
                     Level::Error => errors.push(text),
                 }
             }
-            let place = TemplateLocation::stack(to_deploy.key.stack.as_str());
+            let location = TemplateLocation::stack(to_deploy.key.stack.as_str());
             let stack =
-                self.selected_stack(stack, to_deploy, metadata).map_err(|error| error.place(&place))?;
+                self.selected_stack(stack, to_deploy, metadata).map_err(|error| error.location(&location))?;
             selection.stacks.push(stack);
         }
         let stages = selector.assembly.stacks.iter().enumerate();
@@ -337,8 +340,8 @@ impl AssemblyReader {
             for path in paths.filter(|path| !self.documents.contains_key(*path)) {
                 self.needed.insert(path.clone(), Purpose::Document(stack.label()));
             }
-            let place = TemplateLocation::stack(name.as_str());
-            let included = self.include_files(stack).map_err(|error| error.place(&place))?;
+            let location = TemplateLocation::stack(name.as_str());
+            let included = self.include_files(stack).map_err(|error| error.location(&location))?;
             let nested = self.nested_templates(stack)?.1;
             self.needed.extend(nested.into_iter().map(|path| (path, as_template.clone())));
             self.needed.extend(included.into_iter().map(|path| (path, Purpose::Document(stack.label()))));

@@ -32,9 +32,9 @@ pub(crate) const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
-/// Returns the policy for the update that undoes an adoption, and deletes the secret of the probes. A policy may name no logical id that
+/// Returns the policy for the update that rolls back an adoption, and deletes the secret of the probes. A policy may name no logical id that
 /// its template lacks, so it has the type of that.
-pub fn for_undo(adopting: &Value) -> String {
+pub fn for_rollback(adopting: &Value) -> String {
     let Some(type_name) = adopting["Resources"][probes::SECRET].get("Type") else {
         return ONLY_MODIFY.to_owned();
     };

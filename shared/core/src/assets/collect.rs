@@ -84,9 +84,9 @@ pub fn collect(
         }
     }
 
-    let place = TemplateLocation::stack(stack);
-    Error::all(errors).map_err(|error| error.place(&place))?;
-    merge(files).map_err(|error| error.place(&place))
+    let location = TemplateLocation::stack(stack);
+    Error::all(errors).map_err(|error| error.location(&location))?;
+    merge(files).map_err(|error| error.location(&location))
 }
 
 fn created_by_command(name: &str) -> Error {

@@ -73,7 +73,7 @@ pub fn collect_images(
     let assets = manifests.iter().flat_map(|manifest| &manifest.images);
     let images = assets.map(|(id, asset)| images_of(stack, id, asset, redirections));
     let images = Error::collect(images)
-        .map_err(|error| error.place(&TemplateLocation::stack(stack.stack.as_str())))?;
+        .map_err(|error| error.location(&TemplateLocation::stack(stack.stack.as_str())))?;
     Ok(merge_images(images.into_iter().flatten()))
 }
 

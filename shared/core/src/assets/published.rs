@@ -49,7 +49,7 @@ const VERSION: u32 = 1;
 
 impl PublishedAssets {
     /// Returns the key of the document about a bucket or repository in the runs bucket.
-    pub fn place(storage: &str) -> String {
+    pub fn object_key(storage: &str) -> String {
         format!("published/{storage}.json")
     }
 

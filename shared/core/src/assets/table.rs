@@ -123,10 +123,10 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Creates the error for this place. `place` is the place of the audited value in the template.
-    pub fn error(&self, place: TemplateLocation) -> Error {
-        let place = self.path.iter().fold(place, |place, segment| place.down(segment.as_str()));
-        let path = place.path.join(".");
+    /// Creates the error for this place. `location` is the place of the audited value in the template.
+    pub fn error(&self, location: TemplateLocation) -> Error {
+        let location = self.path.iter().fold(location, |location, segment| location.down(segment.as_str()));
+        let path = location.path.join(".");
         Error::new(
             Code::UnrewrittenAssetReference,
             format!(
@@ -139,7 +139,7 @@ impl Finding {
             "take the name from the asset, as in `asset.s3BucketName`; or deploy with \
              `--use-cdk-bootstrap-assets` (`useCdkBootstrapAssets`) to keep the assets in CDK's storage",
         )
-        .place(&place)
+        .location(&location)
         .detail("path", path)
     }
 }
@@ -415,12 +415,12 @@ pub(crate) fn is_qualifier(text: &str) -> bool {
 }
 
 impl MovedAssets for AssetRedirections {
-    fn check_references(&self, value: &Node, place: &dyn Fn() -> TemplateLocation) -> crate::Result<()> {
+    fn check_references(&self, value: &Node, location: &dyn Fn() -> TemplateLocation) -> crate::Result<()> {
         if self.is_empty() {
             return Ok(());
         }
         let found = self.audit(&value.with_underscores_for_unknowns());
-        Error::all(found.iter().map(|finding| finding.error(place())).collect())
+        Error::all(found.iter().map(|finding| finding.error(location())).collect())
     }
 
     fn repointed(&self, value: &Value) -> Option<Value> {
@@ -440,11 +440,11 @@ mod tests {
             destination["region"] = json!(region);
         }
         let manifest = manifest(&json!({"a": {"source": {"path": "a"}, "destinations": {"d": destination}}}));
-        let place = here();
+        let location = here();
         let table = AssetRedirections::new(
             std::slice::from_ref(&manifest),
-            &keys([&manifest], place.here()),
-            place.here(),
+            &keys([&manifest], location.here()),
+            location.here(),
             Some(&storage()),
         );
         let (bucket, key) = table.address(bucket, "pre/fix/k.zip", region);
@@ -539,14 +539,14 @@ mod tests {
             (json!({"bucketName": "team-assets", "objectKey": "k"}), None),
             (json!({"bucketName": "cdk-hnb659fds-assets-999999999999-eu-west-1", "objectKey": "k"}), None),
         ];
-        let place = here();
+        let location = here();
         for (destination, expected) in table {
             let manifest =
                 manifest(&json!({"a": {"source": {"path": "a"}, "destinations": {"d": destination}}}));
             let table = AssetRedirections::new(
                 std::slice::from_ref(&manifest),
-                &keys([&manifest], place.here()),
-                place.here(),
+                &keys([&manifest], location.here()),
+                location.here(),
                 Some(&storage()),
             );
             let to = &manifest.files["a"].destinations["d"];
@@ -554,7 +554,7 @@ mod tests {
             assert_eq!((bucket == ours, key), (expected.is_some(), to.key.clone()), "{destination}");
         }
         // BootstraplessSynthesizer has no asset manifest.
-        assert!(AssetRedirections::new(&[], &Keys::default(), place.here(), Some(&storage())).is_empty());
+        assert!(AssetRedirections::new(&[], &Keys::default(), location.here(), Some(&storage())).is_empty());
     }
 
     #[test]
@@ -603,11 +603,11 @@ mod tests {
         let manifest = manifest(&json!({
             "a": {"source": {"path": "a"}, "destinations": {"d": {"bucketName": bucket, "objectKey": "k"}}},
         }));
-        let place = here();
+        let location = here();
         let table = AssetRedirections::new(
             std::slice::from_ref(&manifest),
-            &keys([&manifest], place.here()),
-            place.here(),
+            &keys([&manifest], location.here()),
+            location.here(),
             None,
         );
         assert!(table.is_empty());

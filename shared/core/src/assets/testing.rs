@@ -47,7 +47,7 @@ pub(crate) fn table() -> AssetRedirections {
     let file = |key: &str| json!({"source": {"path": "a"}, "destinations": {"d": {"bucketName": bucket, "objectKey": key}}});
     let files = json!({"a": file("k"), "b": file("k.zip"), "c": file("pre/fix/k.json"), "images": true});
     let manifest = manifest(&files);
-    let place = here();
-    let keys = keys([&manifest], place.here());
-    AssetRedirections::new(std::slice::from_ref(&manifest), &keys, place.here(), Some(&storage()))
+    let location = here();
+    let keys = keys([&manifest], location.here());
+    AssetRedirections::new(std::slice::from_ref(&manifest), &keys, location.here(), Some(&storage()))
 }

@@ -1,7 +1,7 @@
 //! This module finds the files of an asset in an assembly and follows links.
 //!
 //! As in `cdk-assets`, the archive of an asset contains only files. A link is replaced by the file to which
-//! it leads, or by all files of the folder to which it leads. A link that leads nowhere is left out, and a circle
+//! it leads, or by all files of the folder to which it leads. A link that leads nowhere is left out, and a cycle
 //! is followed as far as Linux follows it. A link may lead to any place in the assembly, but not out of it. The
 //! context of an image build keeps its links and empty folders, as Docker does.
 
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn circles_without_files_come_to_an_end() {
+    fn cycles_without_files_come_to_an_end() {
         assert_eq!(files(&["x/l -> .", "x/m -> ."], "x").unwrap_err().code(), Code::AssemblyTooLarge);
     }
 

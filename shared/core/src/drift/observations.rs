@@ -14,7 +14,7 @@ use crate::name::{PhysicalId, RecordKey};
 use crate::stack_plan::live::resource::Resource;
 
 /// Returns the key of the document in the state bucket: `cdkd-drift/{prefix}/{stack}/{region}/observed.json`.
-pub fn place(prefix: &str, key: &RecordKey) -> String {
+pub fn object_key(prefix: &str, key: &RecordKey) -> String {
     format!("{}{}/{}/observed.json", folder(prefix), key.stack, key.region)
 }
 
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn documents_of_a_longer_prefix_belong_to_another_installation() {
-        let place = place("cdkd/team", &RecordKey::parse("Web", "eu-west-1").unwrap());
-        assert_eq!(["cdkd", "cdkd/team"].map(|prefix| is_place(prefix, &place)), [false, true]);
+        let object_key = object_key("cdkd/team", &RecordKey::parse("Web", "eu-west-1").unwrap());
+        assert_eq!(["cdkd", "cdkd/team"].map(|prefix| is_place(prefix, &object_key)), [false, true]);
     }
 
     #[test]

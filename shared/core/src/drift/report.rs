@@ -67,9 +67,9 @@ pub struct CheckedStack {
     pub compared: usize,
     pub changed: Vec<ChangedResource>,
     pub not_compared: Vec<NotCompared>,
-    /// Whether the next deploy undoes the changes.
+    /// Whether the next deploy reverts the changes.
     pub accepted: bool,
-    /// Whether the next deploy undoes changes that an earlier check has found.
+    /// Whether the next deploy reverts changes that an earlier check has found.
     pub accepted_earlier: bool,
     /// The stacks that import from this one, if anything has changed.
     pub consumers: Vec<RecordKey>,
@@ -303,8 +303,8 @@ impl CheckedStack {
             paragraph(out, &format!("{}: {note}", self.key));
         }
         if !self.changed.is_empty() {
-            let is_undone = self.accepted && self.has_drifted();
-            let note = if is_undone { ": the next deploy undoes these changes" } else { "" };
+            let is_rolled_back = self.accepted && self.has_drifted();
+            let note = if is_rolled_back { ": the next deploy undoes these changes" } else { "" };
             paragraph(out, &format!("{}{note}", self.key));
         }
         for resource in &self.changed {

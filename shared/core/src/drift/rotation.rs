@@ -35,7 +35,7 @@ pub struct SecretText {
 
 impl SecretText {
     /// Returns its place as people read it.
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         json::segments(&self.pointer).collect::<Vec<_>>().join(".")
     }
 
@@ -64,7 +64,7 @@ impl OutdatedText {
     pub fn difference(&self) -> Difference {
         // If AWS has the current values of all references, somebody has edited the text around them.
         let before = if self.references.is_empty() { MASK.to_owned() } else { self.references.join(", ") };
-        Difference { property: self.source.place(), before: Some(before.into()), now: Some(HIDDEN.into()) }
+        Difference { property: self.source.location(), before: Some(before.into()), now: Some(HIDDEN.into()) }
     }
 }
 
@@ -191,8 +191,8 @@ impl<'c> SecretComparison<'c> {
     fn count_differences(&self, fillings: &[Filling<'_>]) -> usize {
         let mut properties = self.masked.clone();
         for filling in fillings {
-            if let Some(place) = properties.pointer_mut(filling.pointer) {
-                *place = filling.value.into();
+            if let Some(location) = properties.pointer_mut(filling.pointer) {
+                *location = filling.value.into();
             }
         }
 
@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn a_rotation_names_the_place_and_the_reference_whose_value_has_changed() {
         let variables = json!([{ "Name": "USER", "Value": USER }, { "Name": "KEY", "Value": KEY }]);
-        for (type_name, properties, place) in [
+        for (type_name, properties, location) in [
             (
                 "AWS::Lambda::Function",
                 json!({ "Environment": { "Variables": { "USER": USER, "URL": format!("db://{USER}:{KEY}@db") } } }),
@@ -306,7 +306,7 @@ mod tests {
             assert_eq!(outdated(&state, &resolved(&properties, "new-key")), [], "{type_name}");
 
             let [difference] = outdated(&state, &resolved(&properties, "old-key")).try_into().unwrap();
-            assert_eq!((difference.property.as_str(), references_in(&difference)), (place, Some(KEY)));
+            assert_eq!((difference.property.as_str(), references_in(&difference)), (location, Some(KEY)));
             assert!(!json!(difference).to_string().contains("-key"));
         }
     }

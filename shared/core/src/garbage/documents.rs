@@ -41,8 +41,9 @@ impl StateObject {
         {
             return Some(Self::Document);
         }
-        if let Some(place) = key.strip_prefix("cdkd-line/") {
-            return Run::from_execution(place.rsplit('/').next()?.strip_suffix(".json")?).map(Self::Waiting);
+        if let Some(position) = key.strip_prefix("cdkd-line/") {
+            return Run::from_execution(position.rsplit('/').next()?.strip_suffix(".json")?)
+                .map(Self::Waiting);
         }
         let mut parts = key.strip_suffix("/lock.json")?.rsplit('/');
         let region = parts.next()?;

@@ -26,7 +26,7 @@ const WAITS_FOR: Duration = Duration::from_hours(24);
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the key of the marks of a region in the state bucket.
-pub fn place(region: &Region) -> String {
+pub fn object_key(region: &Region) -> String {
     format!("cdkd-garbage/{region}.json")
 }
 
@@ -66,7 +66,7 @@ impl Marks {
     pub fn parse(body: Option<&[u8]>, region: &Region) -> Result<Self> {
         let Some(body) = body else { return Ok(Self::default()) };
         format::read(body).map_err(|why| {
-            let key = place(region);
+            let key = object_key(region);
             why.into_error(
                 &format!("the list of unused assets in `{key}`"),
                 "delete this object from the state bucket, and run the command again; it lists the unused assets anew",

@@ -27,7 +27,7 @@ use crate::secrets::placeholders::SecretPlaceholders;
 use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
 use crate::stack_plan::live::owners::as_planned;
 use crate::stack_plan::ownership::has_generated_id;
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceState};
@@ -50,7 +50,7 @@ pub(super) struct Deploy<'d> {
     /// It is there if the stack comes from CloudFormation.
     pub adoption: Option<Adoption<'d>>,
     /// What the stack goes back to, if the run is a rollback.
-    pub restoration: Option<&'d Restoration>,
+    pub rollback_resources: Option<&'d RollbackResources>,
     /// Whether the run is a rollback, or deploys the templates and parameters that the stack has published last.
     pub goes_back: bool,
     /// The name of the run.
@@ -83,8 +83,8 @@ impl<'d> Deploy<'d> {
             stabilize_later: BTreeSet::new(),
             needs,
             adoption: options.adoption,
-            restoration: options.restoration,
-            goes_back: options.restoration.is_some() || is_published,
+            rollback_resources: options.rollback_resources,
+            goes_back: options.rollback_resources.is_some() || is_published,
             run: execution_name(options.execution),
         })
     }
@@ -97,7 +97,7 @@ impl<'d> Deploy<'d> {
         let has_begun_early = self.has_early_call(address);
 
         // An earlier invocation may have left a call. Its error is kept for now, because a denied replacement may be allowed below, and
-        // a failed undo may be only a warning.
+        // a failed rollback may be only a warning.
         let earlier_failure = match engine.recover_calls(address, true).await {
             Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
@@ -220,7 +220,7 @@ impl<'d> Deploy<'d> {
         // The plan may take a resource of an earlier deploy into use again.
         if let Some(earlier) = Box::pin(self.planned_return(step, target)).await? {
             let current = engine.resource(target.address);
-            let end = Box::pin(engine.take_back(target, earlier, current.as_ref())).await?;
+            let end = Box::pin(engine.reuse(target, earlier, current.as_ref())).await?;
             return Ok(end.did(work_if_new));
         }
 
@@ -231,8 +231,9 @@ impl<'d> Deploy<'d> {
             return Ok(self.create(step, target, Some(&state)).await?.did(work_if_new));
         }
 
-        // An earlier invocation of this run has tried in vain to undo a failed update.
-        if state.failed_undo() == Some(&engine.settings.budget.nonce) && is_only_undo(&state, target) {
+        // An earlier invocation of this run has tried in vain to roll back a failed update.
+        if state.failed_rollback() == Some(&engine.settings.budget.nonce) && is_only_rollback(&state, target)
+        {
             return Ok(StepEnd::Unchanged);
         }
 
@@ -304,7 +305,10 @@ impl<'d> Deploy<'d> {
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.before(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();
-        if Fault::from_error(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(state, target) {
+        if Fault::from_error(&error) != Fault::NotUpdatable
+            || !is_explained
+            || is_only_rollback(state, target)
+        {
             return self.fail_update(target, state, error).await;
         }
 
@@ -377,12 +381,12 @@ impl<'d> Deploy<'d> {
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
     }
 
-    /// Ends the step of an update that has failed. If it was only to undo what an earlier deploy may have changed, the deploy goes
+    /// Ends the step of an update that has failed. If it was only to roll back what an earlier deploy may have changed, the deploy goes
     /// on with a warning, unless AWS shows that the resource differs from the template.
     async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
         let is_open = engine.has_open_call(target.address);
-        if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(state, target) {
+        if error.code() != Code::ProvisioningFailed || is_open || !is_only_rollback(state, target) {
             return Err(error);
         }
 
@@ -397,7 +401,7 @@ impl<'d> Deploy<'d> {
         }
 
         let mut state = target.noted(state);
-        state.note_failed_undo(&engine.settings.budget.nonce);
+        state.note_failed_rollback(&engine.settings.budget.nonce);
         let message = format!(
             "an earlier deploy failed and may have changed this resource, and that could not be undone: \
              {}. Each deploy tries again; to replace the resource instead, give it another logical id",
@@ -422,8 +426,8 @@ impl<'d> Deploy<'d> {
             })
             .await?;
 
-        let place = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
-        let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).place(&place));
+        let location = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
+        let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).location(&location));
         let desired = stored(properties)?;
         if desired != *state.properties() {
             state.set_properties(desired);
@@ -456,15 +460,17 @@ impl<'d> Deploy<'d> {
         let by_type = choose(Subject::Type(&resource.type_name));
         let schema = schema_of(&resource.type_name)?;
         let (path, id_in_template) = address.parts();
-        let place = TemplateLocation::stack(self.tree.stack(&path)?.key.stack.as_str()).at(id_in_template);
+        let location = TemplateLocation::stack(self.tree.stack(&path)?.key.stack.as_str()).at(id_in_template);
         let (node, tags) = self
             .evaluate(|known| Ok((self.tree.properties(address, known)?, self.tree.tags(&path, known)?)))
             .await?;
 
-        let has_remained = step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
-        let remains = self.adoption.is_some() || has_remained && step.operation != Operation::Replace;
-        stack_plan::check_service_only(&resource.type_name, &node, remains)
-            .map_err(|error| error.place(&place))?;
+        let was_left_unadopted =
+            step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
+        let is_unadopted =
+            self.adoption.is_some() || was_left_unadopted && step.operation != Operation::Replace;
+        stack_plan::check_service_only(&resource.type_name, &node, is_unadopted)
+            .map_err(|error| error.location(&location))?;
 
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
         let is_unfinished =
@@ -472,7 +478,7 @@ impl<'d> Deploy<'d> {
         let (body, placeholders) = match SecretPlaceholders::substitute(&node) {
             Ok(known) => known,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
-            Err(reason) => return Err(not_known(&reason).place(&place)),
+            Err(reason) => return Err(not_known(&reason).location(&location)),
         };
 
         let mut body = stack_plan::with_stack_tags(&schema, body, &tags);
@@ -494,7 +500,7 @@ impl<'d> Deploy<'d> {
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
             may_be_imported: step.may_be_held() || step.refuses_replacement,
             restores: None,
-            keeps_old: self.restoration.is_some() && step.retains(),
+            keeps_old: self.rollback_resources.is_some() && step.retains(),
             goes_back: self.goes_back,
             used_attributes: self.used_attributes(step),
         }))
@@ -557,8 +563,8 @@ impl<'d> Deploy<'d> {
     }
 }
 
-/// Whether an update only undoes what an earlier one may have changed before it failed: the template has what is on record.
-fn is_only_undo(state: &ResourceState, target: &Target<'_>) -> bool {
+/// Whether an update only rolls back what an earlier one may have changed before it failed: the template has what is on record.
+fn is_only_rollback(state: &ResourceState, target: &Target<'_>) -> bool {
     let mut known = state.clone();
     known.clear_deviations();
     state.attempted().next().is_some()

@@ -60,7 +60,9 @@ impl Deploy<'_> {
         // In a rollback, a resource may just have moved back from this id, and the earlier deploy may have had another one there.
         let is_displaced = |state: &ResourceState| {
             state.destination().is_some()
-                && self.restoration.is_some_and(|restoration| !restoration.has(target.address, state))
+                && self
+                    .rollback_resources
+                    .is_some_and(|rollback_resources| !rollback_resources.has(target.address, state))
         };
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
 
@@ -71,11 +73,11 @@ impl Deploy<'_> {
             step.is_forced() || self.is_outdated(target, state) || is_displaced(state) || is_unknown_to_plan
         };
         if let Some(earlier) = engine.revivable(target, &is_unfit).await? {
-            return engine.take_back(target, earlier, old).await;
+            return engine.reuse(target, earlier, old).await;
         }
 
         if target.by_type.takes_all_properties() {
-            finish!(Box::pin(engine.discard_remnants(target.address)).await?);
+            finish!(Box::pin(engine.discard_tainted(target.address)).await?);
         }
 
         let (mut state, name) = self.new_resource(step, target, old)?;
@@ -86,9 +88,9 @@ impl Deploy<'_> {
             Err(refusal) => refusal,
         };
 
-        // Lambda refuses a version that equals the last one. If the stack has retained that, it takes it back.
+        // Lambda refuses a version that equals the last one. If the stack has retained that, it reuses it.
         match Box::pin(self.retained_version(target, &refusal)).await? {
-            Some(version) => Box::pin(engine.take_back(target, version, old)).await,
+            Some(version) => Box::pin(engine.reuse(target, version, old)).await,
             None => Err(refusal),
         }
     }
@@ -144,8 +146,8 @@ impl Deploy<'_> {
         let mut next = 0;
 
         for recorded in self.engine.resources_of(target.address) {
-            // The remnant of a part has another type, and was never the resource of this logical id.
-            if recorded.remnant().is_none() || recorded.state.type_name() == target.type_name() {
+            // A tainted resource of a part has another type, and was never the resource of this logical id.
+            if recorded.taint().is_none() || recorded.state.type_name() == target.type_name() {
                 next = next.max(recorded.state.generation() + 1);
             }
         }
@@ -314,7 +316,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Deletes the remnants of failed creates that may have the name which a create needs.
+    /// Deletes the tainted resources, which failed creates have left, that may have the name which a create needs.
     async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
         let is_in_the_way = |left: &RecordedResource| match wanted {
             Some(wanted) => identity::identities(&left.address, &left.state).contains(&wanted.identity),
@@ -325,12 +327,12 @@ impl Engine<'_> {
             }
         };
 
-        let mut remnants = self.waiting();
-        remnants.retain(|left| {
-            left.remnant().is_some() && stack_plan::is_deleted(&left.state) && is_in_the_way(left)
+        let mut tainted = self.waiting();
+        tainted.retain(|left| {
+            left.taint().is_some() && stack_plan::is_deleted(&left.state) && is_in_the_way(left)
         });
 
-        for left in remnants {
+        for left in tainted {
             match self.throw_away(&left).await {
                 Err(error)
                     if error.code() == Code::ProvisioningFailed && !self.has_open_call(&left.address) =>

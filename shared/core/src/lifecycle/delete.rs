@@ -16,7 +16,7 @@ use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
 use crate::stack_plan::identity::PhysicalResource;
-use crate::stack_plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
+use crate::stack_plan::ownership::{self, Ownership, Taint, can_be_marked, has_generated_id};
 use crate::stack_plan::removal::delete_route::DeleteWithTemplate;
 use crate::stack_plan::removal::failed_delete::after_failed_delete;
 use crate::stack_plan::{self, Step};
@@ -31,8 +31,8 @@ impl RecordedResource {
     }
 
     /// Returns what is known of a resource that no deploy has ever put to use.
-    pub(crate) fn remnant(&self) -> Option<Remnant> {
-        if self.is_pending { Remnant::from_state(&self.state) } else { None }
+    pub(crate) fn taint(&self) -> Option<Taint> {
+        if self.is_pending { Taint::from_state(&self.state) } else { None }
     }
 }
 
@@ -103,9 +103,9 @@ impl Engine<'_> {
 
     /// Deletes what failed creates of a logical id have left, unless that was refused before. After another create, the delete could
     /// hit what that has made.
-    pub(super) async fn discard_remnants(&self, address: &ResourceAddress) -> Result<End> {
+    pub(super) async fn discard_tainted(&self, address: &ResourceAddress) -> Result<End> {
         for left in self.resources_of(address) {
-            if left.remnant().is_some() && left.state.failed_delete().is_none() {
+            if left.taint().is_some() && left.state.failed_delete().is_none() {
                 finish!(self.discard(&left).await?.unwrap_or(End::Done));
             }
         }
@@ -119,11 +119,11 @@ impl Engine<'_> {
         let physical = self.physical_resources(&left.address, &left.state).pop();
 
         if let Some(physical) = physical
-            && left.remnant() == Some(Remnant::Unproven)
+            && left.taint() == Some(Taint::Unproven)
         {
             match self.ownership(&left, &physical).await? {
                 Ownership::Gone => return self.change(left.leaves()).await,
-                Ownership::Own => Remnant::Proven.note(&mut left.state),
+                Ownership::Own => Taint::Proven.note(&mut left.state),
                 Ownership::Foreign(why) => {
                     self.warn_that_it_stays(&left, &physical, &why);
                     left.state.set_deletion_policy(Some(DeletionPolicy::Retain));
@@ -262,7 +262,7 @@ impl Engine<'_> {
         physical: &PhysicalResource,
     ) -> Result<Ownership> {
         let state = &recorded.state;
-        let remnant = recorded.remnant();
+        let taint = recorded.taint();
         if choose(Subject::Existing(state)).is_opaque() || !Safeguard::ProveOwnership.is_on() {
             return Ok(Ownership::Own);
         }
@@ -270,8 +270,8 @@ impl Engine<'_> {
         // Nobody else can get an id that was generated. A name from a template may have been freed and taken
         // again.
         let is_unique = has_generated_id(state);
-        let is_unproven = remnant == Some(Remnant::Unproven);
-        let is_unsure = is_unproven || !is_unique && (remnant.is_some() || state.is_doubtful());
+        let is_unproven = taint == Some(Taint::Unproven);
+        let is_unsure = is_unproven || !is_unique && (taint.is_some() || state.is_doubtful());
 
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
         let has_marks = can_be_marked(&schema, state.properties()) && state.token().is_some();
@@ -280,7 +280,7 @@ impl Engine<'_> {
             match self.read(state, &physical.type_name, &physical.identifier).await {
                 Ok(Some(live)) => {
                     if let Some(ownership) =
-                        ownership::by_marks(&schema, state, remnant, &live, &self.key().stack)
+                        ownership::by_marks(&schema, state, taint, &live, &self.key().stack)
                     {
                         return Ok(ownership);
                     }
@@ -317,7 +317,7 @@ impl Engine<'_> {
         let is_setting_outside = physical.identity.is_attachment()
             && services::has_existence_check(&physical.type_name)
             && !state.depends_on().any(is_parent);
-        let reach = if is_setting_outside || state.is_doubtful() { Reach::Estate } else { Reach::Run };
+        let reach = if is_setting_outside || state.is_doubtful() { Reach::StackCatalog } else { Reach::Run };
 
         match self.other_owner(&physical.identity, reach).await? {
             Some(owner) => Ok(Ownership::Foreign(format!("{owner} manages it"))),

@@ -284,7 +284,7 @@ impl<'h> Engine<'h> {
         let index = self.index();
         let holds = |recorded: &RecordedResource| {
             !recorded.is(own)
-                && recorded.remnant().is_none()
+                && recorded.taint().is_none()
                 && recorded.state.destination().is_none()
                 && identity::identities(&recorded.address, &recorded.state).contains(identity)
         };
@@ -305,7 +305,7 @@ impl<'h> Engine<'h> {
         let mut visit = |key: &RecordKey, record: &Record| {
             let sure = all_recorded(record)
                 .into_iter()
-                .filter(|recorded| !recorded.state.is_doubtful() && recorded.remnant().is_none());
+                .filter(|recorded| !recorded.state.is_doubtful() && recorded.taint().is_none());
             let held = sure.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
             identities.extend(
                 held.filter(|identity| identity.is_global() || key.region == self.key().region)

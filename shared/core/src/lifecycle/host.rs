@@ -32,7 +32,7 @@ pub enum Reach {
     /// Those that the same run deploys.
     Run,
     /// All that are on record, apart from those that the same run destroys.
-    Estate,
+    StackCatalog,
     /// Those too. Their resources are still theirs, and may be retained.
     EveryRecord,
 }

@@ -12,7 +12,7 @@ use crate::stack_plan::changes::update_route::fits_template;
 use crate::value::{Node, Piece};
 
 pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
-    if !writes_stand_in(provider, request.operation, &request.placeholders.node(&request.body)) {
+    if !writes_placeholder(provider, request.operation, &request.placeholders.node(&request.body)) {
         return Ok(());
     }
 
@@ -29,26 +29,26 @@ pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
         .detail("logicalId", id))
 }
 
-fn writes_stand_in(provider: ProviderKind, operation: Operation, body: &Node) -> bool {
+fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node) -> bool {
     if provider == ProviderKind::TemporaryStack {
         // The import may write its template, also before a delete. That has the stored form, in which a reference is a text.
         let imported = body.pointer("/Before").map(Node::preview).unwrap_or_default();
         let desired = body.pointer("/Desired");
         return !fits_template(&lift(&imported, None))
-            || desired.is_some_and(|desired| has_stand_in(desired, provider));
+            || desired.is_some_and(|desired| contains_placeholder(desired, provider));
     }
 
     // Any other delete writes nothing, and has to work for whatever is on record. So do the old properties of a custom resource.
     let written = body.pointer("/ResourceProperties").unwrap_or(body);
-    operation != Operation::Delete && has_stand_in(written, provider)
+    operation != Operation::Delete && contains_placeholder(written, provider)
 }
 
-fn has_stand_in(node: &Node, provider: ProviderKind) -> bool {
+fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
     match node {
         Node::Map(members) => members.iter().any(|(key, member)| {
-            named_in(key).is_some() || has_placeholder(key) || has_stand_in(member, provider)
+            named_in(key).is_some() || has_placeholder(key) || contains_placeholder(member, provider)
         }),
-        Node::List(items) => items.iter().any(|item| has_stand_in(item, provider)),
+        Node::List(items) => items.iter().any(|item| contains_placeholder(item, provider)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
             Piece::Plain(plain) => named_in(plain).is_some(),
             // A template has the stored form, which is a mask for such a secret.
@@ -70,7 +70,7 @@ mod tests {
         for operation in [Operation::Update, Operation::Delete] {
             let is_refused = |value: &str| {
                 let body = Node::literal(&json!({ "Before": { "Value": value } }));
-                writes_stand_in(ProviderKind::TemporaryStack, operation, &body)
+                writes_placeholder(ProviderKind::TemporaryStack, operation, &body)
             };
             assert!(is_refused("***"));
             assert!(!is_refused("{{resolve:secretsmanager:cdkd-attributes/1:SecretString:1-part::}}"));
@@ -87,7 +87,7 @@ mod tests {
             (lift(&json!({ "Condition": { format!("{kept}:sub"): "pod" } }), None), true),
         ];
         for (body, is_refused) in table {
-            assert_eq!(has_stand_in(&body, ProviderKind::CloudControl), is_refused, "{body:?}");
+            assert_eq!(contains_placeholder(&body, ProviderKind::CloudControl), is_refused, "{body:?}");
         }
     }
 }

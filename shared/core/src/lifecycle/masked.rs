@@ -145,7 +145,7 @@ impl Engine<'_> {
         self.change(vec![put(address, state)]).await.map(drop)
     }
 
-    /// Begins an undo by putting the plain texts from before the run on record again, so that its calls send these. A reference
+    /// Begins a rollback by putting the plain texts from before the run on record again, so that its calls send these. A reference
     /// would be read anew, and its secret may have been rotated since.
     pub(super) async fn restore_plain_texts(&self, plan: &Plan) -> Result<()> {
         let nonce = &self.settings.budget.nonce;
@@ -154,21 +154,21 @@ impl Engine<'_> {
         }
         let respelled = self.with_respelled_values(plan);
 
-        // Snapshots show their sources as the undo will leave them, with either form.
+        // Snapshots show their sources as the rollback will leave them, with either form.
         let mut with_references = self.record().clone();
         let mut with_plain_texts = with_references.clone();
         let mut changes = Vec::new();
         for (step, respelled) in plan.applies.iter().zip(respelled.applies) {
             let (Some(before), Some(respelled)) = (&step.before, respelled.before) else { continue };
-            let mut after_undo = respelled.clone();
+            let mut after_rollback = respelled.clone();
 
             let present = self.resource(&step.id);
             if let Some(state) = present.and_then(|state| state.with_plain_texts_from(before, nonce)) {
                 changes.push(put(&step.id, state));
-                after_undo = respelled.with_plain_texts_from(before, nonce).unwrap_or(after_undo);
+                after_rollback = respelled.with_plain_texts_from(before, nonce).unwrap_or(after_rollback);
             }
             with_references.put_resource(&step.id, respelled);
-            with_plain_texts.put_resource(&step.id, after_undo);
+            with_plain_texts.put_resource(&step.id, after_rollback);
         }
         if changes.is_empty() {
             return Ok(());
@@ -178,7 +178,7 @@ impl Engine<'_> {
         self.change(changes).await.map(drop)
     }
 
-    /// Returns the plan with the stored forms that this run has found to mean the same, so that an undo sends no mask.
+    /// Returns the plan with the stored forms that this run has found to mean the same, so that a rollback sends no mask.
     pub(super) fn with_respelled_values(&self, plan: &Plan) -> Plan {
         let nonce = &self.settings.budget.nonce;
         let mut plan = plan.clone();
@@ -194,7 +194,7 @@ impl Engine<'_> {
         plan
     }
 
-    /// Ends an undo by putting the masks and references from before the run on record again.
+    /// Ends a rollback by putting the masks and references from before the run on record again.
     ///
     /// The forms meant the same only at the time of the run. If a reference stayed on record, the next deploy of the same template would
     /// see no change, although the secret may have been rotated since.
@@ -205,7 +205,7 @@ impl Engine<'_> {
             let (Some(before), Some(state)) = (&step.before, self.resource(&step.id)) else { continue };
             let Some(restored) = state.with_forms_of(before, nonce) else { continue };
 
-            // After an undo, no resource on record is about to be deleted.
+            // After a rollback, no resource on record is about to be deleted.
             self.change(self.put_with_snapshots(&step.id, &restored, &|_| true)).await?;
         }
         Ok(())

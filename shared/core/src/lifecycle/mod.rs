@@ -1,4 +1,4 @@
-//! The life of a resource: create, update, replace, delete and undo. `docs/concepts/lifecycle.md` states what always holds.
+//! The life of a resource: create, update, replace, delete and roll back. `docs/concepts/lifecycle.md` states what always holds.
 //!
 //! This code waits for others, so it is `async`, but it has no runtime and no clock. Everything outside comes from a [`Host`]
 //! and its four [providers](crate::provider). The function `provision` gives it AWS, and the simulation a cloud in memory.
@@ -6,13 +6,13 @@
 //! | topic | here | related modules |
 //! |---|---|---|
 //! | replacing a resource after AWS has refused its update | `apply` | `stack_plan::changes::replacement` |
-//! | rolling back, also properties that the old template does not set | `undo`, `found_values` | `protocol::rollback` |
+//! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `protocol::rollback` |
 //! | calls of a run that has died | `recover` | `protocol::journal`, `protocol::call` |
 //! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `services::rds_changes` |
 //! | deletes that keep failing | `leftovers` | `stack_plan::removal::leftovers`, `run::plan::held_by_leftovers` |
 //! | Lambda versions and API deployments | `snapshots`, `stages` | `resource_types::snapshots`, `stack_plan::changes::snapshots`, `stack_plan::changes::pins` |
 //! | custom resources that empty others | `companions` | `resource_types::companions`, `stack_plan::removal::companions` |
-//! | using a retained resource again | `take_back` | `stack_plan::rollback::resources`, `stack_plan::rollback::retained` |
+//! | using a retained resource again | `reuse` | `stack_plan::rollback::resources`, `stack_plan::rollback::retained` |
 //! | resources that stay in an adopted stack | `remains` | `references::unadopted` |
 //! | masked values | `masked` | `stack_plan::changes::masked`, `secrets::comparison` |
 //! | secret attributes of custom resources | `exposed`, `last_check` | `provider::custom_attributes`, `secrets::attribute_store` |
@@ -45,5 +45,5 @@ pub use exposed::{uses_of_exposed, with_concealed_attributes};
 pub use host::{Host, Pending, Reach};
 pub use phases::{DeployOptions, Worked};
 pub use recovery::open_calls::needs_recovery;
-pub use rollback::UndoScope;
+pub use rollback::RollbackExtent;
 pub use step_log::StepLog;

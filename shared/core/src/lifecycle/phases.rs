@@ -1,4 +1,4 @@
-//! The work of one invocation: to apply a plan and undo it if it fails, or to delete.
+//! The work of one invocation: to apply a plan and roll it back if it fails, or to delete.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,20 +9,20 @@ use super::adoption::record::Adoption;
 use super::apply::Deploy;
 use super::between_stacks::offers::Offers;
 use super::engine::Engine;
-use super::rollback::{Rollback, UndoScope, is_slow_create};
+use super::rollback::{Rollback, RollbackExtent, is_slow_create};
 use super::steps::StepEnd;
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::protocol::call::End;
-use crate::protocol::journal::{Entry, UndoneRun};
+use crate::protocol::journal::{Entry, RunInRollback};
 use crate::resource_types::facts;
 use crate::run::cancellation;
 use crate::run::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::safeguard::Safeguard;
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Plan, Step};
 use crate::state::tree::unfinished_resources;
 use crate::template::macros::{Expansion, MacroCheck};
@@ -42,7 +42,7 @@ pub enum Worked {
         deletes: usize,
     },
     Failed(Error, UnfinishedState),
-    /// A step has failed, and the rollback has to wait until later stacks have undone their early creates.
+    /// A step has failed, and the rollback has to wait until later stacks have rolled back their early creates.
     AwaitsConsumers(Error),
     /// After this alarm, the earlier resources are restored as far as possible. The rest of the rollback waits for the other stacks.
     Restored(Error),
@@ -67,16 +67,18 @@ pub struct DeployOptions<'a> {
     /// It is there if the stack comes from CloudFormation.
     pub adoption: Option<Adoption<'a>>,
     /// What the stack goes back to, if the run is a rollback.
-    pub restoration: Option<&'a Restoration>,
+    pub rollback_resources: Option<&'a RollbackResources>,
     pub macro_check: MacroCheck,
     /// See [`crate::protocol::journal::Journal::undo`].
-    pub undo: Option<&'a UndoneRun>,
+    pub run_in_rollback: Option<&'a RunInRollback>,
 }
 
 impl DeployOptions<'_> {
     /// Returns the error for which an earlier invocation of this run has begun to roll the stack back.
     fn cause_of_rollback(&self) -> Option<&Value> {
-        self.undo.filter(|undone| undone.execution == self.execution).map(|undone| &undone.cause)
+        self.run_in_rollback
+            .filter(|rolled_back| rolled_back.execution == self.execution)
+            .map(|rolled_back| &rolled_back.cause)
     }
 }
 
@@ -101,14 +103,14 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Carries out a plan up to the clean-up, and undoes it if a step fails.
+    /// Carries out a plan up to the clean-up, and rolls it back if a step fails.
     pub async fn apply(
         &self,
         tree: &StackTree<'_>,
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
-        let worked = Box::pin(self.apply_or_undo(tree, plan, options)).await?;
+        let worked = Box::pin(self.apply_or_roll_back(tree, plan, options)).await?;
         let Worked::Failed(error, state) = worked else { return Ok(worked) };
 
         // The cause may be a resource that somebody has deleted by hand. Then the error says so.
@@ -116,7 +118,7 @@ impl Engine<'_> {
         Ok(Worked::Failed(error, state))
     }
 
-    async fn apply_or_undo(
+    async fn apply_or_roll_back(
         &self,
         tree: &StackTree<'_>,
         plan: &Plan,
@@ -129,7 +131,7 @@ impl Engine<'_> {
 
         // An earlier invocation may have begun the rollback already.
         if let Some(cause) = options.cause_of_rollback() {
-            return self.undo_or_wait(plan, options, Error::from_cause(cause)).await;
+            return self.roll_back_or_wait(plan, options, Error::from_cause(cause)).await;
         }
 
         // Nested stacks are put on record before anything is created in them.
@@ -166,7 +168,7 @@ impl Engine<'_> {
         match after_failure(&error, options.rollback) {
             // The invocation itself fails, and Step Functions may try it again.
             AfterFailure::Raise => Err(error),
-            AfterFailure::RollBack => self.undo_or_wait(plan, options, error).await,
+            AfterFailure::RollBack => self.roll_back_or_wait(plan, options, error).await,
             AfterFailure::Fail => {
                 let unfinished = unfinished_resources(&self.record());
                 for logical_id in unfinished {
@@ -177,13 +179,18 @@ impl Engine<'_> {
         }
     }
 
-    /// Rolls the stack back, unless later stacks may have built on it already. These have to undo their early creates first.
-    async fn undo_or_wait(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
+    /// Rolls the stack back, unless later stacks may have built on it already. These have to roll back their early creates first.
+    async fn roll_back_or_wait(
+        &self,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+        error: Error,
+    ) -> Result<Worked> {
         let has_early_consumers =
             plan.coordination.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
         if has_early_consumers && cancellation::is_cause_of(&error) {
             // They are built only on new resources, so the earlier version is restored at once.
-            return Ok(match self.roll_back(plan, options, error, UndoScope::Restore).await? {
+            return Ok(match self.roll_back(plan, options, error, RollbackExtent::Restore).await? {
                 Worked::Restored(error) => Worked::AwaitsConsumers(error),
                 worked => worked,
             });
@@ -194,7 +201,11 @@ impl Engine<'_> {
         }
 
         // After an alarm, all stacks are restored before any of them deletes its new resources.
-        let scope = if error.code() == Code::AlarmTriggered { UndoScope::Restore } else { UndoScope::Whole };
+        let scope = if error.code() == Code::AlarmTriggered {
+            RollbackExtent::Restore
+        } else {
+            RollbackExtent::Whole
+        };
         self.roll_back(plan, options, error, scope).await
     }
 
@@ -203,16 +214,17 @@ impl Engine<'_> {
         if options.cause_of_rollback().is_some() {
             return Ok(());
         }
-        self.append(vec![Entry::Undo { execution: options.execution.to_owned(), cause: error.cause() }]).await
+        self.append(vec![Entry::Rollback { execution: options.execution.to_owned(), cause: error.cause() }])
+            .await
     }
 
-    /// Undoes what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
+    /// Rolls back what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
     pub async fn roll_back(
         &self,
         plan: &Plan,
         options: &DeployOptions<'_>,
         error: Error,
-        scope: UndoScope,
+        scope: RollbackExtent,
     ) -> Result<Worked> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
@@ -222,19 +234,19 @@ impl Engine<'_> {
 
         Box::pin(self.restore_plain_texts(plan)).await?;
         let respelled = self.with_respelled_values(plan);
-        let rollback = Rollback::new(self, &respelled, options.restoration, scope);
+        let rollback = Rollback::new(self, &respelled, options.rollback_resources, scope);
         let rollback_error = match Box::pin(rollback.run(is_resumed)).await {
             Ok(End::Unfinished) => return Ok(Worked::Unfinished { deletes: 0 }),
             Err(rollback_error) if is_raised(&rollback_error) => return Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
-            _ if scope == UndoScope::Restore => return Ok(Worked::Restored(error)),
+            _ if scope == RollbackExtent::Restore => return Ok(Worked::Restored(error)),
             end => end.err(),
         };
         Box::pin(self.restore_stored_forms(plan)).await?;
 
         match rollback_error {
             None => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
-            // The first error is the one reported. What could not be undone is on record as it is.
+            // The first error is the one reported. What could not be rolled back is on record as it is.
             Some(rollback_error) => {
                 Ok(Worked::Failed(error.detail("rollback", rollback_error.cause()), UnfinishedState::Failed))
             }

@@ -148,7 +148,7 @@ impl Engine<'_> {
     ) -> Request {
         Request {
             identifier: Some(self.identifier(state)),
-            // A rollback may undo a replacement by another one, because consumers were looked for before the first.
+            // A rollback may reverse a replacement by another one, because consumers were looked for before the first.
             denies_replacement: target.may_be_imported
                 && target.restores.is_none_or(|before| before.has_same_id(state)),
             ..target.request(Operation::Update, patch.into(), then.to_vec())
@@ -232,7 +232,7 @@ impl Engine<'_> {
         stack_plan::keep_items_of_others(state, live, patch).map_err(name_resource)
     }
 
-    /// Drops what AWS cannot take back, unless a new template asks for just that.
+    /// Drops what AWS cannot roll back, unless a new template asks for just that.
     pub(super) fn drop_irreversible(
         &self,
         target: &Target<'_>,
@@ -267,7 +267,7 @@ impl Engine<'_> {
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
         let changed = schema::changed(target.type_name(), &target.before(state), &target.desired);
-        // The template of a remaining resource has to follow, or CloudFormation would call the handler during a release.
+        // The template of an unadopted resource has to follow, or CloudFormation would call the handler during a release.
         if changed.is_empty() || changed.iter().all(is_of_request) && state.stack().is_none() {
             return self.change(vec![put(target.address, after)]).await;
         }

@@ -54,7 +54,7 @@ pub(super) struct App<'a> {
     known: &'a Known,
     references: References,
     opened: Vec<OnceCell<Option<Opened>>>,
-    /// The evaluations that are in progress, to detect stacks that import each other in a circle. Each entry is the position of a
+    /// The evaluations that are in progress, to detect stacks that import each other in a cycle. Each entry is the position of a
     /// template and the name of an output. The name is empty while the template itself is being opened.
     waiting: RefCell<BTreeSet<(usize, String)>>,
 }
@@ -143,10 +143,10 @@ impl<'a> App<'a> {
         let mut pseudo = selection::pseudo(&key, &account, &[]);
         pseudo.stack_name = flatten(&pseudo.stack_name);
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
-        let with_stand_ins = known_parameters(&template, &self.sources(position));
+        let with_placeholders = known_parameters(&template, &self.sources(position));
 
         // A parameter hides the pseudo parameter of its name.
-        let mut parameters = with_stand_ins.clone();
+        let mut parameters = with_placeholders.clone();
         let mut hidden = vec!["AWS::StackId", "AWS::NotificationARNs"];
         if self.account(position).is_none() {
             hidden.push("AWS::AccountId");
@@ -170,7 +170,7 @@ impl<'a> App<'a> {
         let template = expanded.unwrap_or(template);
         let conditions = known_conditions(&template, &parameters, &pseudo);
         if self.references == References::Symbolic {
-            parameters = with_stand_ins;
+            parameters = with_placeholders;
         }
         Some(Opened { template, pseudo, parameters, conditions })
     }

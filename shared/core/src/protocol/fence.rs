@@ -100,7 +100,7 @@ enum Entering {
     /// The records are read together with the second read of the lock.
     ReadingLockAgain(Entered, Hold),
     HoldingOn(Entered, Hold),
-    /// The invocation takes its fence back and then fails with this error.
+    /// The invocation ends its fence and then fails with this error.
     Leaving(Error),
 }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::step::{Draft, Effect, Machine, Next, Reply, Seen, all, out_of_step};
 use crate::error::{Error, Kind, Result};
 use crate::name::{ExportName, RecordKey};
+use crate::references::deleted::DeletedResources;
 use crate::references::dependents::{Dependents, UntracedValue};
 use crate::references::export_state::{
     DroppedExports, Producer, check_producer_lock, lock_of, recheck_export,
@@ -14,7 +15,6 @@ use crate::references::export_state::{
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::imported::ImportSource;
 use crate::references::readers::{check_source_lock, recheck_source};
-use crate::references::removed::RemovedResources;
 use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 use crate::timestamp::Timestamp;
 
@@ -28,13 +28,13 @@ pub struct StackIntent {
     pub claims: Vec<(RecordKey, Vec<ExportName>)>,
     pub takes: ExportLoss,
     /// The resources that go, and that other stacks may hold.
-    pub removed: RemovedResources,
+    pub deleted: DeletedResources,
 }
 
 impl StackIntent {
     /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (requirement E38).
     pub fn takes_from_others(&self) -> bool {
-        self.takes == ExportLoss::All || !self.removed.is_empty()
+        self.takes == ExportLoss::All || !self.deleted.is_empty()
     }
 }
 
@@ -89,7 +89,7 @@ enum State {
     CheckingOwners,
     /// Each query has the position of its stack in `parts`.
     Scanning(Vec<(usize, Query)>),
-    TakingBack(Error),
+    RollingBack(Error),
     IndexingBack(Error),
 }
 
@@ -146,7 +146,7 @@ impl Handshake {
         }
 
         if let Err(error) = first_failure(replies) {
-            return self.take_back(error, now);
+            return self.roll_back(error, now);
         }
         self.enter(State::Indexing, effects, now)
     }
@@ -251,11 +251,11 @@ impl Handshake {
             }
 
             // Stacks may also hold a resource without importing its export, for example through a chain of other stacks.
-            if changes_values || !part.removed.is_empty() {
+            if changes_values || !part.deleted.is_empty() {
                 queries.push((at, Query::Dependents));
                 effects.push(Effect::FindDependents {
                     producer: part.key.clone(),
-                    removed: part.removed.clone().into(),
+                    deleted: part.deleted.clone().into(),
                 });
             }
         }
@@ -328,7 +328,7 @@ impl Handshake {
 
     /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable
     /// error keeps its intent, because it is tried again as a whole.
-    fn take_back(self, error: Error, now: Timestamp) -> Next<Self> {
+    fn roll_back(self, error: Error, now: Timestamp) -> Next<Self> {
         let is_destroyed = |part: &StackIntent| matches!(part.takes, ExportLoss::All | ExportLoss::Nothing);
         if error.kind() == Kind::Retryable && self.parts.iter().all(is_destroyed) {
             return Next::failed(error);
@@ -336,7 +336,7 @@ impl Handshake {
 
         let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::Found };
         let effects = self.written.iter().map(save).collect();
-        self.enter(State::TakingBack(error), effects, now)
+        self.enter(State::RollingBack(error), effects, now)
     }
 
     /// Puts the exports into the index again, after the records are back as they were.
@@ -388,10 +388,10 @@ impl Machine for Handshake {
                 Ok(results) => return Next::End(Ok(results)),
                 Err(error) => error,
             },
-            State::TakingBack(error) => return self.index_back(error, &replies, now),
+            State::RollingBack(error) => return self.index_back(error, &replies, now),
             State::IndexingBack(error) => return Next::failed(error),
         };
 
-        self.take_back(refusal, now)
+        self.roll_back(refusal, now)
     }
 }

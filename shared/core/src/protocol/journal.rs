@@ -102,9 +102,9 @@ pub enum Entry {
         #[serde(flatten)]
         outcome: Outcome,
     },
-    /// The run failed with this cause and is being undone.
+    /// The run failed with this cause and is being rolled back.
     #[serde(untagged)]
-    Undo {
+    Rollback {
         #[serde(rename = "undo")]
         execution: String,
         cause: Value,
@@ -118,13 +118,14 @@ pub struct Checkpoint {
     #[serde(rename = "checkpoint")]
     pub intents: u64,
     pub stack_id: Option<String>,
-    pub undo: Option<UndoneRun>,
+    #[serde(rename = "undo")]
+    pub run_in_rollback: Option<RunInRollback>,
     pub open: Vec<Open>,
 }
 
-/// A run that has failed and is being undone.
+/// A run that has failed and is being rolled back.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct UndoneRun {
+pub struct RunInRollback {
     pub execution: String,
     pub cause: Value,
 }
@@ -152,7 +153,7 @@ pub struct Journal {
     pub fences: Vec<(String, Timestamp)>,
     /// The `AWS::StackId` in the first fence that has one. The record may not have it yet.
     pub stack_id: Option<String>,
-    pub undo: Option<UndoneRun>,
+    pub run_in_rollback: Option<RunInRollback>,
     /// How many calls were intended so far. The next client token is made from this number.
     pub intents: u64,
 }
@@ -215,7 +216,7 @@ impl Journal {
         Entry::Checkpoint(Checkpoint {
             open: self.open.clone(),
             stack_id: self.stack_id.clone(),
-            undo: self.undo.clone(),
+            run_in_rollback: self.run_in_rollback.clone(),
             intents: self.intents,
         })
     }
@@ -243,7 +244,7 @@ impl Journal {
                     next: self.next,
                     open: checkpoint.open,
                     stack_id: checkpoint.stack_id,
-                    undo: checkpoint.undo,
+                    run_in_rollback: checkpoint.run_in_rollback,
                     intents: checkpoint.intents,
                     ..Self::default()
                 };
@@ -260,7 +261,9 @@ impl Journal {
             }
             Entry::Outcome { id, .. } => self.open.retain(|open| open.intent.id != id),
             Entry::Change(change) => self.changes.push(change),
-            Entry::Undo { execution, cause } => self.undo = Some(UndoneRun { execution, cause }),
+            Entry::Rollback { execution, cause } => {
+                self.run_in_rollback = Some(RunInRollback { execution, cause })
+            }
         }
     }
 
@@ -392,7 +395,7 @@ pub(crate) mod tests {
                 state: resource_state("q"),
                 call: "t".into(),
             }),
-            Entry::Undo { execution: "e".into(), cause: json!({"code": "X"}) },
+            Entry::Rollback { execution: "e".into(), cause: json!({"code": "X"}) },
             Entry::End { invocation: "i1".into() },
         ]
     }
@@ -432,7 +435,7 @@ pub(crate) mod tests {
         for entry in &entries()[..10] {
             journal.take(entry.clone());
         }
-        journal.take(Entry::Undo { execution: "e".into(), cause: json!({"code": "X"}) });
+        journal.take(Entry::Rollback { execution: "e".into(), cause: json!({"code": "X"}) });
         assert_eq!((journal.open.len(), journal.changes.len(), journal.fences.len()), (1, 4, 1));
         let checkpoint = journal.checkpoint();
         assert_eq!(
@@ -444,8 +447,8 @@ pub(crate) mod tests {
         let short = read(&[(7, body)]).unwrap();
         assert_eq!((short.next, short.intents, &short.changes, &short.fences), (8, 2, &vec![], &vec![]));
         assert_eq!(
-            (&short.open, &short.undo, &short.stack_id),
-            (&journal.open, &journal.undo, &journal.stack_id)
+            (&short.open, &short.run_in_rollback, &short.stack_id),
+            (&journal.open, &journal.run_in_rollback, &journal.stack_id)
         );
     }
 

@@ -1,4 +1,4 @@
-//! The steps that undo a failed run: they bring the record back to the resource states from before the run.
+//! The steps that roll back a failed run: they bring the record back to the resource states from before the run.
 //!
 //! The steps are not stored anywhere. They follow from the difference between the two records, so a rollback
 //! that dies half way is simply computed again. A run is rolled back only before its outputs are published.
@@ -17,7 +17,7 @@ use crate::state::{PendingDelete, Record, ResourceState};
 /// A step of a rollback.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "a rollback has only one for each changed resource")]
-pub enum Undo {
+pub enum RollbackStep {
     /// The run created the resource. It is deleted, unless its deletion policy keeps it.
     Delete { address: ResourceAddress, state: ResourceState },
     /// The run updated the resource in place. It is updated back to what it was. If the update has failed, it may have changed
@@ -31,20 +31,20 @@ pub enum Undo {
     Note { address: ResourceAddress, before: ResourceState },
 }
 
-impl Undo {
+impl RollbackStep {
     pub fn logical_id(&self) -> &ResourceAddress {
         match self {
-            Undo::Delete { address, .. }
-            | Undo::Restore { address, .. }
-            | Undo::Recreate { address, .. }
-            | Undo::Return { address, .. }
-            | Undo::Note { address, .. } => address,
+            RollbackStep::Delete { address, .. }
+            | RollbackStep::Restore { address, .. }
+            | RollbackStep::Recreate { address, .. }
+            | RollbackStep::Return { address, .. }
+            | RollbackStep::Note { address, .. } => address,
         }
     }
 }
 
 /// Returns the steps of the rollback for these resources. [`needs`] says which ones a step waits for.
-pub fn undo(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<Undo> {
+pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<RollbackStep> {
     let outdated = outdated_responses(before, now);
     let uses_outdated =
         |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
@@ -52,22 +52,24 @@ pub fn undo(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec
     let mut steps = Vec::new();
     for address in resources {
         let step = match (before.resource(address), now.resource(address)) {
-            (None, Some(state)) => Undo::Delete { address: address.clone(), state },
+            (None, Some(state)) => RollbackStep::Delete { address: address.clone(), state },
             // An import under another type has changed only the record.
             (Some(before), Some(now))
                 if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) =>
             {
-                Undo::Note { address: address.clone(), before }
+                RollbackStep::Note { address: address.clone(), before }
             }
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
-                Undo::Return { address: address.clone(), before, replacement: now }
+                RollbackStep::Return { address: address.clone(), before, replacement: now }
             }
             (Some(before), Some(now)) if has_changed(&before, &now) || uses_outdated(&before) => {
-                Undo::Restore { address: address.clone(), before }
+                RollbackStep::Restore { address: address.clone(), before }
             }
-            (Some(before), Some(now)) if before != now => Undo::Note { address: address.clone(), before },
+            (Some(before), Some(now)) if before != now => {
+                RollbackStep::Note { address: address.clone(), before }
+            }
             (Some(before), None) if !before.is_doubtful() => {
-                Undo::Recreate { address: address.clone(), before }
+                RollbackStep::Recreate { address: address.clone(), before }
             }
             _ => continue,
         };
@@ -122,13 +124,16 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
 /// Returns for each step those that come before it: the ones on which its resource has depended before the run, also through
 /// unchanged resources. `before` has only the resources of the plan.
 pub fn needs(
-    steps: &[Undo],
+    steps: &[RollbackStep],
     before: &Record,
     now: &Record,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
     // Deletes wait for nothing here, because the clean-up orders them.
-    let restored: Vec<&ResourceAddress> =
-        steps.iter().filter(|step| !matches!(step, Undo::Delete { .. })).map(Undo::logical_id).collect();
+    let restored: Vec<&ResourceAddress> = steps
+        .iter()
+        .filter(|step| !matches!(step, RollbackStep::Delete { .. }))
+        .map(RollbackStep::logical_id)
+        .collect();
 
     // The resources of a nested stack get its parameters, and give it its outputs.
     let direct_needs = |address: &ResourceAddress| {
@@ -145,8 +150,8 @@ pub fn needs(
         restored.iter().map(|&address| (address, reachable([address.clone()], direct_needs))).collect();
 
     let mut needs = IndexMap::new();
-    for address in steps.iter().map(Undo::logical_id) {
-        // A record between two templates may have a circle, within which no step waits.
+    for address in steps.iter().map(RollbackStep::logical_id) {
+        // A record between two templates may have a cycle, within which no step waits.
         let comes_before =
             |other: &&ResourceAddress| reached.get(other).is_some_and(|back| !back.contains(address));
         let earlier = reached.get(address).into_iter().flatten().filter(comes_before);
@@ -169,7 +174,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_difference_says_what_to_undo() {
+    fn the_difference_says_what_to_roll_back() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         let resource_state = |id: &str, n: Timestamp| {
             let mut state = ResourceState::new("AWS::SQS::Queue", id);
@@ -198,34 +203,34 @@ mod tests {
         now.put_resource(&"Tried".into(), tried);
         let order = ["Tried", "Noted", "New", "Replaced", "Changed", "Same"].map(ResourceAddress::from);
         assert_eq!(
-            undo(&before, &now, &order),
+            rollback_steps(&before, &now, &order),
             [
-                Undo::Restore {
+                RollbackStep::Restore {
                     address: "Tried".into(),
                     before: resource_state("t", Timestamp::from_millis(1))
                 },
-                Undo::Note {
+                RollbackStep::Note {
                     address: "Noted".into(),
                     before: resource_state("n", Timestamp::from_millis(1))
                 },
-                Undo::Delete {
+                RollbackStep::Delete {
                     address: "New".into(),
                     state: resource_state("new", Timestamp::from_millis(1))
                 },
-                Undo::Return {
+                RollbackStep::Return {
                     address: "Replaced".into(),
                     before: resource_state("r1", Timestamp::from_millis(1)),
                     replacement: resource_state("r2", Timestamp::from_millis(2))
                 },
-                Undo::Restore {
+                RollbackStep::Restore {
                     address: "Changed".into(),
                     before: resource_state("c", Timestamp::from_millis(1))
                 },
             ]
         );
-        assert_eq!(undo(&before, &before, &order), []);
+        assert_eq!(rollback_steps(&before, &before, &order), []);
         // An earlier run has left this, and this one has not changed it.
-        assert_eq!(undo(&now, &now, &order), []);
+        assert_eq!(rollback_steps(&now, &now, &order), []);
     }
 
     #[test]
@@ -244,7 +249,7 @@ mod tests {
         let now =
             record(&[("Policy", "Hook"), ("Hook", ""), ("Handler", "Policy"), ("Hen", ""), ("Egg", "")], 2);
 
-        let steps = undo(&before, &now, &before.addresses().cloned().collect::<Vec<_>>());
+        let steps = rollback_steps(&before, &now, &before.addresses().cloned().collect::<Vec<_>>());
         let expected = json!({ "Policy": [], "Hook": ["Policy"], "Hen": ["Policy"], "Egg": ["Policy"] });
         assert_eq!(json!(needs(&steps, &before, &now)), expected);
     }

@@ -44,7 +44,7 @@ pub fn is_busy(status: &str) -> bool {
     status.ends_with("_IN_PROGRESS") && status != "REVIEW_IN_PROGRESS"
 }
 
-/// Whether CloudFormation could not undo an update. It refuses further ones until that rollback is continued.
+/// Whether CloudFormation could not roll back an update. It refuses further ones until that rollback is continued.
 pub fn has_failed_rollback(status: &str) -> bool {
     status == "UPDATE_ROLLBACK_FAILED"
 }

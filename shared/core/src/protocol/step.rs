@@ -14,9 +14,9 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, PhysicalId, RecordKey, ResourceType};
 use crate::provider::{Intent, Progress, ProviderResult};
+use crate::references::deleted::DeletedResources;
 use crate::references::dependents::Dependents;
 use crate::references::export_state::DroppedExports;
-use crate::references::removed::RemovedResources;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
 use crate::state::{PendingDelete, Record};
@@ -91,7 +91,7 @@ pub enum Effect {
     /// began. The response is [`Reply::Scanned`].
     Scan { producer: RecordKey, exports: Option<Vec<ExportName>> },
     /// Looks for the stacks that hold resources, in the same way. The response is [`Reply::Dependents`].
-    FindDependents { producer: RecordKey, removed: Box<RemovedResources> },
+    FindDependents { producer: RecordKey, deleted: Box<DeletedResources> },
     /// Stores entries in the journal ([`super::fence::Append`]), then applies their changes to the record in
     /// memory. The response is [`Reply::Done`].
     Append(Vec<Entry>),
@@ -125,7 +125,7 @@ pub enum Effect {
 pub enum Draft {
     /// The record contains the intent: imports, claims and withdrawn exports.
     Intent,
-    /// The record is as the run found it. What the run has written is taken back.
+    /// The record is as the run found it. What the run has written is rolled back.
     Found,
 }
 

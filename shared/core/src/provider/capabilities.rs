@@ -114,7 +114,7 @@ impl ProviderKind {
     }
 
     /// Whether the resource is as before after a call has failed with this code.
-    pub fn has_undone(self, operation: Operation, code: &str) -> bool {
+    pub fn has_rolled_back(self, operation: Operation, code: &str) -> bool {
         let is_as_before =
             if operation == Operation::Delete { code == CANNOT_IMPORT } else { code != NOT_ROLLED_BACK };
         self == Self::TemporaryStack && is_as_before

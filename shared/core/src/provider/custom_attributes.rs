@@ -64,7 +64,7 @@ pub struct Response<'r> {
     /// The resource with its new properties, and with the attributes of the response before.
     pub state: &'r ResourceState,
     pub used: &'r [UsedAttribute],
-    pub place: KeptResponse<'r>,
+    pub kept_response: KeptResponse<'r>,
     pub execution: &'r str,
 }
 
@@ -72,14 +72,14 @@ impl Response<'_> {
     /// Returns the data as it goes on record.
     pub fn conceal(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
         if data.get(NO_ECHO).is_some() {
-            store.keep_response(self.place.call, self.execution, data);
+            store.keep_response(self.kept_response.call, self.execution, data);
             let mut masked: Value = data
                 .as_object()
                 .into_iter()
                 .flat_map(Map::keys)
                 .map(|name| (redactor.text(name), MASK))
                 .collect();
-            masked[NO_ECHO] = json!(self.place.to_string());
+            masked[NO_ECHO] = json!(self.kept_response.to_string());
             return masked;
         }
 
@@ -183,10 +183,11 @@ impl ResourceState {
 
     /// Sets the attributes from the concealed data of a response.
     pub(crate) fn set_response_data(&mut self, mut data: Map<String, Value>) {
-        if let Some(Value::String(place)) = data.shift_remove(NO_ECHO) {
+        if let Some(Value::String(kept_response)) = data.shift_remove(NO_ECHO) {
             self.change_own(|own| {
-                own.attribute_store.set(KeptResponse::parse(&place).map(|kept| kept.store.to_owned()));
-                own.answered.set(Some(place));
+                own.attribute_store
+                    .set(KeptResponse::parse(&kept_response).map(|kept| kept.store.to_owned()));
+                own.answered.set(Some(kept_response));
             });
         }
         self.set_own_attributes(data);

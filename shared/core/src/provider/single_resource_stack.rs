@@ -120,7 +120,7 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
 
 /// Whether an adopted resource [remains](crate::references::unadopted) in its stack: CloudFormation cannot import it, and so it
 /// could never go back.
-pub(crate) fn has_to_remain(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
+pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
         || services::is_only_way(type_name)
         || facts(type_name).migration.is_created_once
@@ -277,7 +277,7 @@ pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalI
 
 /// Returns the operations of a patch that change what AWS has. CloudFormation does nothing if its template stays the same, even
 /// if somebody has changed the resource by hand.
-pub fn undoing(patch: &Value, live: &Value) -> Value {
+pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
     let is_needed = |operation: &&Value| {
         patched(operation).is_some_and(|name| {
             let is_by_cloudformation = is_attribute(&name) || cloudformation_only::is_for_macro(&name);
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_somebody_has_changed_is_undone() {
+    fn only_what_somebody_has_changed_is_reverted() {
         let operation = |op: &str, name: &str, value: Value| json!({"op": op, "path": format!("/{name}"), "value": value});
         let remove = |name: &str| json!({"op": "remove", "path": format!("/{name}")});
         let patch = json!([
@@ -508,7 +508,7 @@ mod tests {
             operation("replace", "HostedRotationLambda", json!({})),
         ]);
         let live = json!({"MaxSize": 3, "MinSize": 1, "Context": "c"});
-        assert_eq!(undoing(&patch, &live), json!([patch[0], patch[4]]));
+        assert_eq!(rollback_patch(&patch, &live), json!([patch[0], patch[4]]));
     }
 
     #[test]

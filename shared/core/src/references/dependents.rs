@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::deleted::DeletedResources;
 use super::export_state::lock_of;
 use super::extract::{RecordReferences, digest};
 use super::imports::Reads;
-use super::removed::RemovedResources;
 use super::scan::{self, Consumer, Scan};
 use super::{abridged, origins};
 use crate::address::{ResourceAddress, StackPath};
@@ -78,7 +78,7 @@ pub struct Dependents {
 /// Returns `StrongReferenceScanIncomplete`, which names a record that cannot be read (requirement E21).
 pub fn find<'r>(
     producer: &RecordKey,
-    removed: &RemovedResources,
+    deleted: &DeletedResources,
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Dependents> {
     let mut stacks = Vec::new();
@@ -88,7 +88,7 @@ pub fn find<'r>(
         stacks.push(Stack { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
     }
 
-    let search = Search::new(producer, removed, &stacks);
+    let search = Search::new(producer, deleted, &stacks);
     let mut found = Dependents::default();
     for stack in stacks.iter().filter(|stack| !search.is_own(stack)) {
         search.find_through_imports(stack, &mut found);
@@ -145,7 +145,7 @@ type HeldResource = (ResourceAddress, Vec<String>);
 /// One search for the stacks that hold what `producer` removes.
 struct Search<'s> {
     producer: &'s RecordKey,
-    removed: &'s RemovedResources,
+    deleted: &'s DeletedResources,
     /// The stacks of the region that have or had an export, by its name.
     exporters: BTreeMap<&'s ExportName, Vec<&'s Stack<'s>>>,
     /// The roots of the stacks whose exports may come from the resources. Of current values, only theirs are searched.
@@ -153,8 +153,8 @@ struct Search<'s> {
 }
 
 impl<'s> Search<'s> {
-    fn new(producer: &'s RecordKey, removed: &'s RemovedResources, stacks: &'s [Stack<'s>]) -> Self {
-        let mut search = Self { producer, removed, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
+    fn new(producer: &'s RecordKey, deleted: &'s DeletedResources, stacks: &'s [Stack<'s>]) -> Self {
+        let mut search = Self { producer, deleted, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
 
         let here = || stacks.iter().filter(|stack| stack.key.region == producer.region);
         for stack in here() {
@@ -177,7 +177,7 @@ impl<'s> Search<'s> {
 
         // The resources may have been exported by the producer, or by a stack from which they have moved to it.
         let mut origins = vec![producer.clone()];
-        for name in &removed.former_stacks {
+        for name in &deleted.former_stacks {
             origins.push(RecordKey::new(name.clone(), producer.region.clone()));
         }
 
@@ -244,7 +244,7 @@ impl<'s> Search<'s> {
                 let how = if sources.iter().any(is_current) { How::Imports } else { How::ImportedEarlier };
                 found
                     .dependents
-                    .extend(self.removed_in_provenance(held).map(|named| dependent(imported, how, named)));
+                    .extend(self.deleted_in_provenance(held).map(|named| dependent(imported, how, named)));
 
                 // The record of the exporter may know more.
                 for &(export, exporter) in &sources {
@@ -276,7 +276,7 @@ impl<'s> Search<'s> {
 
         // The same value may come from other resources by now.
         if let Some(named) =
-            current.filter(is_held).and_then(|value| self.removed_in_current_value(exporter, export, value))
+            current.filter(is_held).and_then(|value| self.deleted_in_current_value(exporter, export, value))
         {
             return Some((How::Imports, named));
         }
@@ -296,7 +296,7 @@ impl<'s> Search<'s> {
         };
 
         for value in earlier.iter().filter(is_held) {
-            if let Some(named) = self.removed_in_value(exporter, export, value) {
+            if let Some(named) = self.deleted_in_value(exporter, export, value) {
                 return Some((How::ImportedEarlier, named));
             }
             is_unknown |= origins::find(&exporter.record.origins, export, value).is_none();
@@ -306,7 +306,7 @@ impl<'s> Search<'s> {
             return None;
         }
         // The value may name any of the removed resources. The refusal needs only one as an example.
-        let any = self.removed.logical_ids().next()?;
+        let any = self.deleted.logical_ids().next()?;
         Some((How::MayHold, (any.to_owned(), Vec::new())))
     }
 
@@ -319,7 +319,7 @@ impl<'s> Search<'s> {
 
         for export in stack.names() {
             let Some(value) = stack.current(export) else { continue };
-            let Some((resource, chain)) = self.removed_in_value(stack, export, value) else { continue };
+            let Some((resource, chain)) = self.deleted_in_value(stack, export, value) else { continue };
 
             let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
             dependents.push(DependentStack { consumer, how: How::Exports, resource, chain });
@@ -332,12 +332,12 @@ impl<'s> Search<'s> {
     }
 
     /// Returns a removed resource from which a value comes according to its provenance.
-    fn removed_in_provenance(&self, provenance: &Provenance) -> Option<HeldResource> {
-        self.removed.among(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
+    fn deleted_in_provenance(&self, provenance: &Provenance) -> Option<HeldResource> {
+        self.deleted.among(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
     }
 
     /// Returns a removed resource that a value of an export names.
-    fn removed_in_value(
+    fn deleted_in_value(
         &self,
         exporter: &Stack<'_>,
         export: &ExportName,
@@ -345,7 +345,7 @@ impl<'s> Search<'s> {
     ) -> Option<HeldResource> {
         let provenance = origins::find(&exporter.record.origins, export, value);
         if let Some(provenance) = provenance {
-            let held = self.removed_in_provenance(provenance);
+            let held = self.deleted_in_provenance(provenance);
             if held.is_some() || !provenance.is_partial {
                 return held;
             }
@@ -356,23 +356,23 @@ impl<'s> Search<'s> {
         if !self.is_downstream(exporter) && !exporter.earlier(export).contains(value) {
             return None;
         }
-        self.removed.found_in(value).next().map(|address| (address.to_owned(), Vec::new()))
+        self.deleted.found_in(value).next().map(|address| (address.to_owned(), Vec::new()))
     }
 
-    /// Does the same as [`Self::removed_in_value`] for the current value, of which the producer's plan may know more
+    /// Does the same as [`Self::deleted_in_value`] for the current value, of which the producer's plan may know more
     /// than its record.
-    fn removed_in_current_value(
+    fn deleted_in_current_value(
         &self,
         exporter: &Stack<'_>,
         export: &ExportName,
         value: &Value,
     ) -> Option<HeldResource> {
         if self.is_own(exporter)
-            && let Some(address) = self.removed.exports.get(export)
+            && let Some(address) = self.deleted.exports.get(export)
         {
             return Some((address.clone(), Vec::new()));
         }
-        self.removed_in_value(exporter, export, value)
+        self.deleted_in_value(exporter, export, value)
     }
 }
 

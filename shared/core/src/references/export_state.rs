@@ -65,8 +65,8 @@ pub fn withdraw_all(record: &mut Record) -> Vec<ExportName> {
 /// Publishes again what was withdrawn. Returns the names.
 ///
 /// If another value has been published under a name in the meantime, that value is newer and stays.
-pub fn take_back(record: &mut Record) -> Vec<ExportName> {
-    take_back_except(record, &[])
+pub fn republish(record: &mut Record) -> Vec<ExportName> {
+    republish_except(record, &[])
 }
 
 /// Publishes again what this run has withdrawn, after a scan refused it or after a rollback before any
@@ -74,7 +74,7 @@ pub fn take_back(record: &mut Record) -> Vec<ExportName> {
 ///
 /// `earlier` are the exports that the run already found withdrawn. An earlier run may have deleted what their
 /// values name, so they stay withdrawn until a deploy publishes them anew (requirement E26).
-pub fn take_back_except(record: &mut Record, earlier: &[ExportName]) -> Vec<ExportName> {
+pub fn republish_except(record: &mut Record, earlier: &[ExportName]) -> Vec<ExportName> {
     let (still_withdrawn, returning): (Map<String, Value>, Map<String, Value>) =
         record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(ExportName::borrowed(name)));
     if returning.is_empty() {
@@ -97,11 +97,11 @@ pub fn take_back_except(record: &mut Record, earlier: &[ExportName]) -> Vec<Expo
     names
 }
 
-/// Takes back what a run has withdrawn and claimed, if it was refused before its first call. Exports and
+/// Rolls back what a run has withdrawn and claimed, if it was refused before its first call. Exports and
 /// outputs that are the same as in `found` also get the order that they have there, so that the record is as
 /// the run found it (requirement E28).
-pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[ExportName]) {
-    take_back_except(record, earlier);
+pub fn roll_back_intent(record: &mut Record, found: Option<&Record>, earlier: &[ExportName]) {
+    republish_except(record, earlier);
     unclaim(record);
     let Some(found) = found else { return };
 
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_withdrawn_is_kept_aside_and_taken_back() {
+    fn what_is_withdrawn_is_kept_aside_and_republished() {
         let before = producer("P", &["X", "Y"]);
         let mut record = before.clone();
         assert_eq!(withdraw(&mut record, &["X", "Nope"].map(ExportName::from)), ["X"]);
@@ -385,9 +385,9 @@ mod tests {
         assert!(withdraw(&mut record, [&"X".into()]).is_empty());
         assert_eq!(withdraw_all(&mut record), ["Y"]);
         assert_eq!(record.withdrawing().len(), 2);
-        assert_eq!(take_back(&mut record), ["X", "Y"]);
+        assert_eq!(republish(&mut record), ["X", "Y"]);
         assert!(record.says_the_same(&before));
-        assert!(take_back(&mut record).is_empty());
+        assert!(republish(&mut record).is_empty());
     }
 
     #[test]
@@ -396,34 +396,34 @@ mod tests {
         let mut record = before.clone();
         assert_eq!(withdraw_all(&mut record), ["A", "B"]);
         assert!(record.importable().is_empty());
-        take_back(&mut record);
+        republish(&mut record);
         assert!(record.says_the_same(&before));
     }
 
     #[test]
-    fn e26_what_an_earlier_run_withdrew_is_not_taken_back_by_one_that_is_refused() {
+    fn e26_what_an_earlier_run_withdrew_is_not_republished_by_one_that_is_refused() {
         let mut found = producer("P", &["X", "Y", "Z"]);
         withdraw(&mut found, [&"Z".into()]);
         let mut record = found.clone();
         claim(&mut record, [&"New".into()]);
         withdraw_all(&mut record);
-        undo(&mut record, Some(&found), &["Z".into()]);
+        roll_back_intent(&mut record, Some(&found), &["Z".into()]);
         assert_eq!(record, found);
         // The exports are back in their old order, so the record is as it was.
         let before = producer("P", &["X", "Y"]);
         let mut record = before.clone();
         withdraw(&mut record, [&"X".into()]);
-        undo(&mut record, Some(&before), &[]);
+        roll_back_intent(&mut record, Some(&before), &[]);
         assert_eq!(record, before);
         assert_eq!(record.export_names(), ["X", "Y"]);
     }
 
     #[test]
-    fn what_was_published_meanwhile_is_not_taken_back() {
+    fn what_was_published_meanwhile_is_not_republished() {
         let mut record = producer("P", &["X"]);
         withdraw_all(&mut record);
         record.set_published(json!({"X": "new"}).as_object().cloned().unwrap());
-        take_back(&mut record);
+        republish(&mut record);
         assert_eq!(record.export("X"), Some(json!("new")));
     }
 
@@ -455,9 +455,9 @@ mod tests {
         let same = record.clone();
         publish(&mut record, &now, &["Old", "Taken", "Kept", "Nope"].map(ExportName::from));
         assert!(record.says_the_same(&same));
-        // The clean-up withdraws the exports before its scan, and takes them back if the scan refuses.
+        // The clean-up withdraws the exports before its scan, and republishes them if the scan refuses.
         assert_eq!(withdraw(&mut record, &["Old", "Taken"].map(ExportName::from)), ["Old"]);
-        assert_eq!(take_back(&mut record), ["Old"]);
+        assert_eq!(republish(&mut record), ["Old"]);
         assert!(record.says_the_same(&same));
         withdraw(&mut record, [&"Old".into()]);
         publish(&mut record, &now, []);
@@ -655,7 +655,7 @@ mod tests {
                     let other = RecordReferences::from_record(&self.consumer);
                     let scan = scan::consumers(&p, None, [(&c, Ok(&other)), (&p, Ok(&own))]).unwrap();
                     if scan::refuse(&p, &scan, scan::Intent::Destroy).is_err() {
-                        take_back(record);
+                        republish(record);
                         END
                     } else {
                         2
@@ -814,7 +814,7 @@ mod tests {
                     let records = all.iter().map(|(key, record)| (*key, Ok(record)));
                     let found = scan::consumers(&p, Some(&["X".into()]), records).unwrap();
                     if scan::refuse(&p, &found, scan::Intent::Withdraw(&[])).is_err() {
-                        take_back(&mut self.producer);
+                        republish(&mut self.producer);
                         END
                     } else {
                         4

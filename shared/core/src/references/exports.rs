@@ -11,8 +11,8 @@ use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::deleted::DeletedResources;
 use super::origins;
-use super::removed::RemovedResources;
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, LogicalId};
@@ -282,7 +282,7 @@ pub fn difference(
     before: &Record,
     now: &OutputEntries,
     references: &References,
-    doomed: &RemovedResources,
+    doomed: &DeletedResources,
 ) -> Difference {
     let exported = before.importable();
     let origins = before.origins();
@@ -472,7 +472,7 @@ mod tests {
         let now = listing(&outputs(&never));
         assert_eq!(now, OutputEntries::default());
         let found =
-            difference(&producer("P", &["X"]), &now, &References::default(), &RemovedResources::default());
+            difference(&producer("P", &["X"]), &now, &References::default(), &DeletedResources::default());
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::NotExported }]);
     }
 
@@ -481,7 +481,7 @@ mod tests {
         let now = listing(&outputs(&json!({"O": {"Value": "v", "Export": {"Name": "X"}}})));
         let mut before = producer("P", &["X"]);
         let claims = |before: &Record| {
-            difference(before, &now, &References::default(), &RemovedResources::default()).claims
+            difference(before, &now, &References::default(), &DeletedResources::default()).claims
         };
         assert_eq!(claims(&before), [""; 0]);
         before.set_deploy(&crate::state::Deploy { held_exports: vec!["X".into()], ..Default::default() });
@@ -508,7 +508,7 @@ mod tests {
         for (why, template) in table {
             let now = listing(&outputs(&template));
             let before = producer("P", &["X"]);
-            let found = difference(&before, &now, &References::default(), &RemovedResources::default());
+            let found = difference(&before, &now, &References::default(), &DeletedResources::default());
             assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::NotExported }], "{why}");
             assert_eq!((found.added.len(), found.claims.len()), (0, 0), "{why}");
         }
@@ -567,7 +567,7 @@ mod tests {
             "Taken": {"Value": "t", "Export": {"Name": "Plain"}},
         })));
         let before = producer("P", &["same", "changed", "unknown", "dropped", "Plain"]);
-        let found = difference(&before, &now, &References::default(), &RemovedResources::default());
+        let found = difference(&before, &now, &References::default(), &DeletedResources::default());
         assert_eq!(found.added, ["added"]);
         assert_eq!(found.changed, ["changed", "unknown"]);
         assert_eq!(found.withdrawn_names(), ["dropped", "Plain"]);
@@ -575,18 +575,18 @@ mod tests {
 
         // In a record below version 9, every output can be imported, and no name is owned.
         let old = record_of(8, "P", json!({"outputs": {"same": "value-of-same", "Plain": "p"}}));
-        let found = difference(&old, &now, &References::default(), &RemovedResources::default());
+        let found = difference(&old, &now, &References::default(), &DeletedResources::default());
         assert_eq!(found.withdrawn_names(), [] as [String; 0]);
         assert_eq!(found.demoted, [Withdrawal { name: "Plain".into(), why: Why::NotExported }]);
         assert_eq!(found.claims, ["same", "changed", "unknown", "added"]);
         // If such an output is removed, it is withdrawn like an export.
         let old = record_of(8, "P", json!({"outputs": {"Gone": "g"}}));
-        let found = difference(&old, &now, &References::default(), &RemovedResources::default());
+        let found = difference(&old, &now, &References::default(), &DeletedResources::default());
         assert_eq!((found.withdrawn_names(), found.demoted), (vec!["Gone".into()], vec![]));
 
         // An export that a dead run has withdrawn is claimed and published again.
         let half = record("P", json!({"withdrawing": {"same": "value-of-same"}}));
-        let found = difference(&half, &now, &References::default(), &RemovedResources::default());
+        let found = difference(&half, &now, &References::default(), &DeletedResources::default());
         assert!(
             found.added.contains(&"same".to_owned().as_str().into())
                 && found.claims.contains(&"same".to_owned().as_str().into())
@@ -648,7 +648,7 @@ mod tests {
             let before = exported(value, &queue);
             let (outputs, references) = evaluated(&before, template).unwrap();
             let what = format!("{value} {template} {:?}", step.operation);
-            let doomed = RemovedResources::from_deletes([&step], &before);
+            let doomed = DeletedResources::from_deletes([&step], &before);
             let found = difference(&before, &listing(&outputs), &references, &doomed);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
             let expected: Vec<_> = expected.map(|id| Why::Names(id.into())).into_iter().collect();
@@ -671,10 +671,10 @@ mod tests {
             "B": {"Value": "https://sqs/old", "Export": {"Name": "Old"}},
         });
         let (outputs, references) = evaluated(&before, &template).unwrap();
-        let doomed = RemovedResources::from_deletes([&step(Operation::Delete, "Queue", &old)], &before);
+        let doomed = DeletedResources::from_deletes([&step(Operation::Delete, "Queue", &old)], &before);
         let found = difference(&before, &listing(&outputs), &references, &doomed);
         assert_eq!(found.withdrawn_names(), ["Old"]);
-        let found = difference(&before, &listing(&outputs), &references, &RemovedResources::all(&before));
+        let found = difference(&before, &listing(&outputs), &references, &DeletedResources::all(&before));
         assert_eq!(found.withdrawn_names(), ["New", "Old"]);
     }
 
@@ -710,7 +710,7 @@ mod tests {
             evaluated(&before, &json!({"O": {"Value": "v", "Export": {"Name": "X"}}})).unwrap();
         let mut topic = before.clone();
         topic.put_resource(&"Topic".into(), ResourceState::new("AWS::SNS::Topic", "arn:t"));
-        let doomed = RemovedResources::all(&topic);
+        let doomed = DeletedResources::all(&topic);
         let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &doomed);
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::Names("Topic".into()) }]);
         assert!(difference(&before, &listing(&outputs), &next, &doomed).is_empty());

@@ -23,7 +23,7 @@ use crate::timestamp::Timestamp;
 pub(crate) const EXTRACTOR: u64 = 1;
 
 /// Returns the key of the extracts in the state bucket: `{prefix}/_index/{region}/references.json`.
-pub fn place(prefix: &str, region: &Region) -> String {
+pub fn object_key(prefix: &str, region: &Region) -> String {
     format!("{prefix}/_index/{region}/references.json")
 }
 

@@ -14,9 +14,9 @@ use crate::state::{Record, ResourceState};
 
 /// The physical ids and ARNs of the resources that stay, each with its logical id.
 #[derive(Debug, Default)]
-pub(super) struct Remaining(Vec<(ResourceAddress, String)>);
+pub(super) struct KeptResources(Vec<(ResourceAddress, String)>);
 
-impl Remaining {
+impl KeptResources {
     pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
         let mut ids = Vec::new();
         // A handler may respond with the id of any resource.
@@ -125,7 +125,7 @@ mod tests {
             "Table": resource_state("AWS::DynamoDB::Table", "files", json!({ "TableName": "files" }), json!({})),
         });
         let record = record("P", json!({ "resources": states }));
-        let remaining = Remaining::new(&record, |id| !["Files", "Work"].contains(&id.as_str()));
+        let kept = KeptResources::new(&record, |id| !["Files", "Work"].contains(&id.as_str()));
         for (id, expected) in [
             ("Policy", ""),
             ("Emptier", ""),
@@ -135,7 +135,7 @@ mod tests {
             ("Domain", "login"),
             ("Table", "files"),
         ] {
-            let mut found = remaining.identities(&record.resource(id).unwrap());
+            let mut found = kept.identities(&record.resource(id).unwrap());
             found.dedup();
             assert_eq!(found.join(" "), expected, "{id}");
         }

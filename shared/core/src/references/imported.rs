@@ -142,8 +142,8 @@ impl Imported {
     pub fn reads_to_record(&self, read: &template::Reads, account: &str) -> Reads {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
-        let held = |(name, places): (&ExportName, &Vec<TemplateLocation>)| {
-            Some((name.to_string(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
+        let held = |(name, locations): (&ExportName, &Vec<TemplateLocation>)| {
+            Some((name.to_string(), vec![Provenance { users: users(locations), ..self.provenance(name)? }]))
         };
         let entry = |output: &OutputRead| {
             let counts = read.outputs.contains_key(output) && output.other_account(account).is_none();
@@ -208,12 +208,13 @@ impl Imported {
 }
 
 /// Returns the logical ids of the resources at these places. They are not known if an output of a nested stack passes the value on.
-fn users(places: &[TemplateLocation]) -> Option<BTreeSet<String>> {
-    let is_passed_on = |place: &TemplateLocation| {
-        place.logical_id.is_none() && place.stack.as_ref().is_some_and(|stack| split_parent(stack).is_some())
+fn users(locations: &[TemplateLocation]) -> Option<BTreeSet<String>> {
+    let is_passed_on = |location: &TemplateLocation| {
+        location.logical_id.is_none()
+            && location.stack.as_ref().is_some_and(|stack| split_parent(stack).is_some())
     };
-    (!places.iter().any(is_passed_on))
-        .then(|| places.iter().filter_map(|place| place.logical_id.clone()).collect())
+    (!locations.iter().any(is_passed_on))
+        .then(|| locations.iter().filter_map(|location| location.logical_id.clone()).collect())
 }
 
 /// The serialized form: `{exports, outputs, cloudFormation?}`. Values are in stored form.

@@ -85,7 +85,7 @@ pub enum Save<'a> {
     RolledBack,
     /// The save after a run was refused before its first call, or after a first deploy was rolled back
     /// completely. `found` is the record as the run found it, if there was one.
-    Undone { found: Option<&'a Record> },
+    AsFound { found: Option<&'a Record> },
 }
 
 /// What happens to the record.
@@ -101,7 +101,7 @@ pub enum RecordAction {
 /// What earlier saves of the run recorded is already in `record`.
 pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> RecordAction {
     match save {
-        Save::Undone { found: Some(found) } => {
+        Save::AsFound { found: Some(found) } => {
             restore::<Import>(record, found);
             restore::<OutputRead>(record, found);
             restore::<CfnOutputRead>(record, found);
@@ -110,9 +110,9 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             record.set_holds(found.holds());
             read_values::set(record, found.read_values());
         }
-        Save::Undone { found: None } if record.is_empty() => return RecordAction::Delete,
+        Save::AsFound { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
-        Save::Undone { found: None } | Save::Midway => update_lists(record, now, None, false),
+        Save::AsFound { found: None } | Save::Midway => update_lists(record, now, None, false),
         Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge(record, &now.imports, true);
@@ -363,7 +363,7 @@ mod tests {
         record_imports(&mut now, &reads(&[("New", "P")]), Save::Midway);
         assert_ne!(now, found);
         assert_eq!(
-            record_imports(&mut now, &Reads::default(), Save::Undone { found: Some(&found) }),
+            record_imports(&mut now, &Reads::default(), Save::AsFound { found: Some(&found) }),
             RecordAction::Save
         );
         assert_eq!(now, found);
@@ -372,11 +372,11 @@ mod tests {
     #[test]
     fn e28_a_first_deploy_rolled_back_to_nothing_leaves_no_record() {
         let mut first = consumer("C", &[("X", "P")]);
-        let undone = Save::Undone { found: None };
-        assert_eq!(record_imports(&mut first, &Reads::default(), undone), RecordAction::Delete);
+        let as_found = Save::AsFound { found: None };
+        assert_eq!(record_imports(&mut first, &Reads::default(), as_found), RecordAction::Delete);
         // If a resource is left, the imports that it may use stay.
         first.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "q"));
-        assert_eq!(record_imports(&mut first, &reads(&[("Y", "P")]), undone), RecordAction::Save);
+        assert_eq!(record_imports(&mut first, &reads(&[("Y", "P")]), as_found), RecordAction::Save);
         assert_eq!(imports(&first), "X<P Y<P");
     }
 

@@ -21,7 +21,7 @@ use crate::value::strictly_equal;
 pub(crate) const INDEX_VERSION: u64 = 1;
 
 /// Returns the key of the index in the state bucket: `{prefix}/_index/{region}/exports.json`.
-pub fn place(prefix: &str, region: &Region) -> String {
+pub fn object_key(prefix: &str, region: &Region) -> String {
     format!("{prefix}/_index/{region}/exports.json")
 }
 

@@ -7,7 +7,7 @@
 //! [handshake](crate::protocol::handshake) does the steps of both sides in a safe order.
 //!
 //! A value knows the resources that it comes from: [`origins`] keeps them in the producer's record, and
-//! [`holds`] in the consumer's. With these, [`dependents`] finds the stacks that hold a [`removed`] resource,
+//! [`holds`] in the consumer's. With these, [`dependents`] finds the stacks that hold a [`deleted`] resource,
 //! wherever it is by now.
 //!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
@@ -16,6 +16,7 @@
 //!
 //! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
 
+pub mod deleted;
 pub mod dependents;
 pub mod edges;
 pub mod export_state;
@@ -32,7 +33,6 @@ pub mod planned_stacks;
 pub mod proxy;
 pub(crate) mod read_values;
 pub mod readers;
-pub mod removed;
 pub mod resolve;
 pub mod scan;
 pub mod unadopted;

@@ -56,7 +56,7 @@ pub enum Ahead {
 
 impl PlannedStacks {
     /// Adds a stack that will export `names`. `before` is its record, in which exports that a dead run
-    /// withdrew are taken back.
+    /// withdrew are republished.
     pub fn add<'n>(
         &mut self,
         key: &RecordKey,

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::exports::{Difference, OutputEntries};
 use super::extract::digest;
 use super::scan::{self, Scan};
-use super::unadopted::is_remaining;
+use super::unadopted::is_unadopted;
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
@@ -141,7 +141,7 @@ pub fn owner(template: &Value) -> Option<&str> {
 /// Whether a template is that of a proxy stack, and has no other resources than [remaining](super::unadopted) ones.
 pub fn is_proxy(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
-    owner(template).is_some() && resources.all(|(id, resource)| id == PLACEHOLDER || is_remaining(resource))
+    owner(template).is_some() && resources.all(|(id, resource)| id == PLACEHOLDER || is_unadopted(resource))
 }
 
 /// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks.

@@ -19,7 +19,7 @@ use crate::value::{Node, Secret};
 
 /// The metadata of a resource that says to which remaining one it belongs, and which call has written it last.
 const MARK: &str = "cdkd:remains";
-/// The metadata of a template for an import that has the remaining resources as they were written, as a text.
+/// The metadata of a template for an import that has the unadopted resources as they were written, as a text.
 const WRITTEN: &str = "cdkd:remains";
 /// How the names of the outputs with attributes begin.
 const OUTPUTS: &str = "CdkdRemains";
@@ -125,27 +125,27 @@ fn prefix_of_outputs(logical_id: &str) -> String {
 }
 
 /// Whether a resource of a template is a remaining one, or belongs to one.
-pub(super) fn is_remaining(resource: &Value) -> bool {
+pub(super) fn is_unadopted(resource: &Value) -> bool {
     resource["Metadata"][MARK].is_object()
 }
 
-/// The remaining resources of a stack, with their outputs.
+/// The unadopted resources of a stack, with their outputs.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Remains {
+pub struct UnadoptedResources {
     resources: Map<String, Value>,
     outputs: Map<String, Value>,
 }
 
-impl Remains {
+impl UnadoptedResources {
     pub fn from_template(template: &Value) -> Self {
         let written: Option<Value> =
             template["Metadata"][WRITTEN].as_str().and_then(|text| text.parse().ok());
         let template = written.as_ref().unwrap_or(template);
         let section = |name: &str| template[name].as_object().cloned().unwrap_or_default();
-        let mut remains = Self { resources: section("Resources"), outputs: section("Outputs") };
-        remains.resources.retain(|_, resource| is_remaining(resource));
-        remains.outputs.retain(|name, _| name.starts_with(OUTPUTS));
-        remains
+        let mut unadopted = Self { resources: section("Resources"), outputs: section("Outputs") };
+        unadopted.resources.retain(|_, resource| is_unadopted(resource));
+        unadopted.outputs.retain(|name, _| name.starts_with(OUTPUTS));
+        unadopted
     }
 
     /// Returns what remains of a stack at the end of its adoption. `template` is the one that was deployed.
@@ -154,7 +154,7 @@ impl Remains {
     /// # Errors
     /// Returns `CannotAdopt` if such a value is a secret that the record does not have.
     pub fn after_adoption(stack: &str, template: &Value, record: &Record) -> Result<Self> {
-        let mut remains = Self::default();
+        let mut unadopted = Self::default();
         for (_, state) in record.resource_states() {
             let Some(Address { logical_id, .. }) =
                 Address::from_state(state).filter(|address| address.stack == stack)
@@ -183,9 +183,9 @@ impl Remains {
                 resource["UpdateReplacePolicy"] = json!(policy);
             }
             let own = json!({ TRANSFORM: template[TRANSFORM], "Resources": { logical_id: resource } });
-            remains.insert(logical_id, &own, "");
+            unadopted.insert(logical_id, &own, "");
         }
-        Ok(remains)
+        Ok(unadopted)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -215,8 +215,8 @@ impl Remains {
     /// Returns `CannotRelease`.
     pub fn check_release(&self, name: &str, record: &Record) -> Result<()> {
         let is_on_record = |logical_id: &str| {
-            let place = Address { stack: name, logical_id };
-            record.resource_states().any(|(_, state)| Address::from_state(state) == Some(place))
+            let address = Address { stack: name, logical_id };
+            record.resource_states().any(|(_, state)| Address::from_state(state) == Some(address))
         };
         let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
         let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
@@ -334,7 +334,7 @@ fn is_literal(expression: &Value) -> bool {
     }
 }
 
-/// Returns the error for a remaining resource that uses a secret of another resource, which leaves the stack.
+/// Returns the error for an unadopted resource that uses a secret of another resource, which leaves the stack.
 fn needs_secret(logical_id: &str, property: &str) -> Error {
     let message = format!(
         "`{logical_id}` has to stay in its CloudFormation stack, but gets a secret for `{property}` from a resource that moves to cdkd"
@@ -348,7 +348,7 @@ mod tests {
     use super::*;
     use crate::references::proxy::{Proxy, is_proxy};
 
-    fn cluster(properties: Value) -> Result<Remains> {
+    fn cluster(properties: Value) -> Result<UnadoptedResources> {
         let written =
             json!({ "Port": "27017", "Subnets": { "Ref": "Subnets" }, "Key": { "Ref": "AWS::NoValue" } });
         let template = json!({ "Resources": { "Db": { "DependsOn": "Subnets", "Properties": written } } });
@@ -360,18 +360,18 @@ mod tests {
         let mut record = Record::new(&crate::references::testing::key("Shop"));
         record.put_resource(&"Db".into(), state);
         record.put_resource(&"Elsewhere".into(), elsewhere);
-        Remains::after_adoption("Shop", &template, &record)
+        UnadoptedResources::after_adoption("Shop", &template, &record)
     }
 
     #[test]
-    fn a_remaining_resource_keeps_its_literals_and_refers_to_nothing() {
-        let remains = cluster(json!({ "Port": 27017, "Subnets": "group-1", "Tags": [] })).unwrap();
-        let template = remains.add_to(Proxy::default().template("cdkd"));
+    fn an_unadopted_resource_keeps_its_literals_and_refers_to_nothing() {
+        let unadopted = cluster(json!({ "Port": 27017, "Subnets": "group-1", "Tags": [] })).unwrap();
+        let template = unadopted.add_to(Proxy::default().template("cdkd"));
         let resource = &template["Resources"]["Db"];
         assert_eq!(resource["Properties"], json!({ "Port": "27017", "Subnets": "group-1" }));
         assert_eq!((&resource["DeletionPolicy"], &resource["DependsOn"]), (&json!("Retain"), &Value::Null));
         assert!(is_proxy(&template) && Proxy::from_template(&template).is_empty());
-        assert_eq!(Remains::from_template(&template), remains);
+        assert_eq!(UnadoptedResources::from_template(&template), unadopted);
         assert_eq!(cluster(json!({ "Subnets": MASK })).unwrap_err().code(), Code::CannotAdopt);
     }
 
@@ -379,35 +379,35 @@ mod tests {
     fn a_macro_runs_in_each_update_but_not_in_an_import() {
         let application = json!({ "Type": "AWS::Serverless::Application", "Properties": { "Location": {} } });
         let own = json!({ "Transform": "AWS::Serverless-2016-10-31", "Resources": { "Turn": application } });
-        let mut remains = Remains::default();
-        remains.insert("Turn", &own, "call-1");
-        assert_eq!(remains.add_to(json!({}))["Transform"], own["Transform"]);
+        let mut unadopted = UnadoptedResources::default();
+        unadopted.insert("Turn", &own, "call-1");
+        assert_eq!(unadopted.add_to(json!({}))["Transform"], own["Transform"]);
 
         let processed = json!({ "Resources": { "Turn": { "Type": "AWS::CloudFormation::Stack" } } });
-        let of_import = remains.add_to_import(json!({}), &processed);
+        let of_import = unadopted.add_to_import(json!({}), &processed);
         assert_eq!(
             (&of_import["Transform"], &of_import["Resources"]),
             (&Value::Null, &processed["Resources"])
         );
-        assert_eq!(Remains::from_template(&of_import), remains);
+        assert_eq!(UnadoptedResources::from_template(&of_import), unadopted);
     }
 
     #[test]
     fn a_resource_is_deleted_in_two_updates_and_retained_in_one() {
-        let mut remains = cluster(json!({})).unwrap();
+        let mut unadopted = cluster(json!({})).unwrap();
         let own =
             json!({ "Resources": { "Db": {}, "DbSecret": {} }, "Outputs": { "Port": { "Value": {} } } });
-        remains.insert("Db", &own, "call-1");
-        assert!(remains.is_written_by("Db", "call-1"));
-        let outputs = Address::parse("Shop#Db").unwrap().own_outputs(&remains.outputs);
+        unadopted.insert("Db", &own, "call-1");
+        assert!(unadopted.is_written_by("Db", "call-1"));
+        let outputs = Address::parse("Shop#Db").unwrap().own_outputs(&unadopted.outputs);
         assert_eq!(outputs.keys().collect::<Vec<_>>(), ["Port"]);
 
-        let mut retaining = remains.clone();
+        let mut retaining = unadopted.clone();
         retaining.take_out("Db", "Retain");
-        assert_eq!(retaining, Remains::default());
-        remains.take_out("Db", "Delete");
-        assert_eq!(remains.resources["Db"]["DeletionPolicy"], "Delete");
-        remains.take_out("Db", "Delete");
-        assert_eq!(remains, Remains::default());
+        assert_eq!(retaining, UnadoptedResources::default());
+        unadopted.take_out("Db", "Delete");
+        assert_eq!(unadopted.resources["Db"]["DeletionPolicy"], "Delete");
+        unadopted.take_out("Db", "Delete");
+        assert_eq!(unadopted, UnadoptedResources::default());
     }
 }

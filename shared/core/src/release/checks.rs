@@ -16,7 +16,7 @@ use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
 use crate::secrets::attribute_store;
 use crate::secrets::placeholders::lift;
-use crate::state::{Provenance, Record, Remnant, ResourceState};
+use crate::state::{Provenance, Record, ResourceState, Taint};
 use crate::template::analysis::drawn_names;
 use crate::template::analysis::drawn_names::{DrawnName, ForeignRead, Source};
 use crate::text::quoted;
@@ -245,7 +245,7 @@ fn difference(
     }
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
-            && Remnant::from_state(old).is_none()
+            && Taint::from_state(old).is_none()
             && !is_left_over(&address.all_pending_deletes())
     });
     if let Some((address, _)) = replaced.next() {

@@ -347,9 +347,9 @@ enum Way {
     Stay,
 }
 
-/// `place` is where CloudFormation will have the resource.
-fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way> {
-    let logical_id = place.logical_id;
+/// `address` is where CloudFormation will have the resource.
+fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<Way> {
+    let logical_id = address.logical_id;
     let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
     let type_name = state.type_name();
     let import = |identifier: IndexMap<String, String>| ImportedResource {
@@ -367,7 +367,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
             "deploy the app once more with cdkd, and release again",
         );
     }
-    if Address::from_state(state) == Some(place) {
+    if Address::from_state(state) == Some(address) {
         return Ok(Way::Stay);
     }
     if type_name == NESTED {
@@ -383,7 +383,9 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
     }
     if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
         // The stack retains it under its former logical id.
-        if stack == place.stack && schema::is_custom(type_name) && !facts(type_name).migration.is_created_once
+        if stack == address.stack
+            && schema::is_custom(type_name)
+            && !facts(type_name).migration.is_created_once
         {
             return Ok(Way::Anew);
         }

@@ -21,7 +21,7 @@ use crate::references::unadopted::Address;
 use crate::resource_types::{import_ignores, import_writes_nothing};
 use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
-use crate::stack_plan::import_template::properties_with_stand_ins;
+use crate::stack_plan::import_template::properties_with_placeholders;
 use crate::stack_plan::live::properties::{ForeignTexts, LiveModel, has_hidden_text};
 use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::state::tree::NESTED;
@@ -95,8 +95,8 @@ impl Imports<'_> {
             self.effects.unread.push(logical_id.to_string());
         }
 
-        for name in properties_with_stand_ins(state, self.template) {
-            self.remove_stand_ins(logical_id, &schema, &mut properties, &name);
+        for name in properties_with_placeholders(state, self.template) {
+            self.remove_placeholders(logical_id, &schema, &mut properties, &name);
         }
         properties
     }
@@ -142,7 +142,7 @@ impl Imports<'_> {
     }
 
     /// Takes a mask or a foreign reference out of a property that the import does not write. The update then sets the real value.
-    fn remove_stand_ins(
+    fn remove_placeholders(
         &mut self,
         logical_id: &ResourceAddress,
         schema: &TypeSchema,

@@ -176,7 +176,7 @@ pub struct PlanFacts {
     pub passed_over_because: Option<&'static str>,
     /// Warns of the desired properties of a resource.
     pub warning: Option<Warning>,
-    /// How a resource gives rights other than by a policy.
+    /// How a resource gives permissions other than by a policy.
     pub grant: Option<Grant>,
     /// Whether a deploy can watch it as a rollback trigger.
     pub is_alarm: bool,

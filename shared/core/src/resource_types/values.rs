@@ -43,7 +43,7 @@ pub struct Expansion {
     pub reference: Option<&'static str>,
 }
 
-/// How a resource gives rights other than by a policy.
+/// How a resource gives permissions other than by a policy.
 #[derive(Clone, Copy, Debug)]
 pub enum Grant {
     /// It stands for the statement that the function makes of its properties.

@@ -83,7 +83,7 @@ impl EntryKey {
     }
 
     /// Returns the key in the state bucket.
-    pub fn place(&self, stack: &RecordKey, prefix: &str) -> String {
+    pub fn object_key(&self, stack: &RecordKey, prefix: &str) -> String {
         let Self { at, occasion, before, run } = self;
         format!("{}{at:013}~{occasion}~{before}~{run}.json", folder(stack, prefix))
     }
@@ -118,8 +118,8 @@ pub fn failure_marker(stack: &RecordKey, prefix: &str) -> String {
 }
 
 /// Returns the stack to whose history an object belongs, and the name of the object.
-pub fn owner<'p>(place: &'p str, prefix: &str) -> Option<(RecordKey, &'p str)> {
-    let rest = place.strip_prefix("cdkd-templates/")?.strip_prefix(prefix)?.strip_prefix('/')?;
+pub fn owner<'p>(object_key: &'p str, prefix: &str) -> Option<(RecordKey, &'p str)> {
+    let rest = object_key.strip_prefix("cdkd-templates/")?.strip_prefix(prefix)?.strip_prefix('/')?;
     let [stack, region, "history", name] = rest.split('/').collect::<Vec<_>>()[..] else { return None };
     Some((RecordKey::parse(stack, region).ok()?, name))
 }
@@ -136,11 +136,13 @@ pub struct History {
 pub(crate) type Histories = std::collections::BTreeMap<RecordKey, History>;
 
 /// Reads the histories from the keys of objects. Other objects are passed over.
-pub fn from_object_keys<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
+pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
     let mut all = Histories::new();
     // Sorting the keys puts the entries of a stack in the order of their times.
-    for place in places.into_iter().collect::<BTreeSet<_>>() {
-        let Some((stack, name)) = owner(place, prefix).filter(|(_, name)| *name != FAILED) else { continue };
+    for object_key in object_keys.into_iter().collect::<BTreeSet<_>>() {
+        let Some((stack, name)) = owner(object_key, prefix).filter(|(_, name)| *name != FAILED) else {
+            continue;
+        };
         let history = all.entry(stack).or_default();
         history.is_trimmed |= name == TRIMMED;
         history.entries.extend(EntryKey::parse(name));
@@ -200,14 +202,14 @@ mod tests {
     fn a_listing_in_any_order_gives_the_entries_in_theirs() {
         let stack = RecordKey::parse("Web", "eu-west-1").unwrap();
         let written = history(&[0, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
-        let mut places: Vec<_> =
-            written.entries.iter().rev().map(|entry| entry.place(&stack, "a/b")).collect();
-        places.extend([
+        let mut object_keys: Vec<_> =
+            written.entries.iter().rev().map(|entry| entry.object_key(&stack, "a/b")).collect();
+        object_keys.extend([
             stack.revision("a/b", &digest(1)),
             trimmed_marker(&stack, "a/b"),
             trimmed_marker(&stack, "a"),
         ]);
-        let read = from_object_keys(places.iter().map(String::as_str), "a/b");
+        let read = from_object_keys(object_keys.iter().map(String::as_str), "a/b");
         assert_eq!(read, [(stack, History { is_trimmed: true, ..written })].into());
     }
 

@@ -57,14 +57,14 @@ pub struct LogKey {
 
 impl LogKey {
     /// Returns the key in the state bucket.
-    pub fn place(&self, prefix: &str) -> String {
+    pub fn object_key(&self, prefix: &str) -> String {
         let Self { at, kind, owner, run } = self;
         // The padding makes the alphabetical order of keys their order in time.
         format!("{}{:013}~{kind}~{owner}~{run}.json", folder(prefix), at.as_millis())
     }
 
-    fn parse(place: &str, prefix: &str) -> Option<Self> {
-        let name = place.strip_prefix(&folder(prefix))?.strip_suffix(".json")?;
+    fn parse(object_key: &str, prefix: &str) -> Option<Self> {
+        let name = object_key.strip_prefix(&folder(prefix))?.strip_suffix(".json")?;
         let [at, kind, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
         Some(Self {
             at: Timestamp::from_millis(at.parse().ok()?),
@@ -81,8 +81,8 @@ pub fn completion_marker(prefix: &str, run: &str, now: Timestamp) -> String {
 }
 
 /// Returns the time and the run of a [`completion_marker`].
-fn parse_completion_marker<'p>(place: &'p str, prefix: &str) -> Option<(Timestamp, &'p str)> {
-    let name = place.strip_prefix(&folder(prefix))?.strip_prefix("complete/")?.strip_suffix(".json")?;
+fn parse_completion_marker<'p>(object_key: &'p str, prefix: &str) -> Option<(Timestamp, &'p str)> {
+    let name = object_key.strip_prefix(&folder(prefix))?.strip_prefix("complete/")?.strip_suffix(".json")?;
     let (at, run) = name.split_once('~')?;
     Some((Timestamp::from_millis(at.parse().ok()?), run))
 }
@@ -103,8 +103,9 @@ struct Confirmation {
 
 impl Confirmation {
     /// Reads a [`confirmation_key`].
-    fn parse(place: &str, prefix: &str) -> Option<Self> {
-        let name = place.strip_prefix(&folder(prefix))?.strip_prefix("unchanged/")?.strip_suffix(".json")?;
+    fn parse(object_key: &str, prefix: &str) -> Option<Self> {
+        let name =
+            object_key.strip_prefix(&folder(prefix))?.strip_prefix("unchanged/")?.strip_suffix(".json")?;
         let [at, stacks, run] = name.splitn(3, '~').collect::<Vec<_>>()[..] else { return None };
 
         let run = LoggedRun {
@@ -112,7 +113,7 @@ impl Confirmation {
             at: Timestamp::from_millis(at.parse().ok()?),
             kind: RunKind::Deploy,
             owner: Some(String::new()),
-            place: place.to_owned(),
+            object_key: object_key.to_owned(),
             changed: BTreeSet::new(),
         };
         Some(Self { run, digest_of_stacks: stacks.to_owned() })
@@ -138,13 +139,13 @@ pub struct LoggedRun {
     /// See [`owner_of`]. A run that is only in the histories has none.
     pub owner: Option<String>,
     /// The key of its summary, or else that of one of its entries.
-    pub place: String,
+    pub object_key: String,
     /// The stacks in whose histories it is, without those that have only followed.
     pub changed: BTreeSet<RecordKey>,
 }
 
 impl LoggedRun {
-    /// Whether somebody may want to undo the run. Rollbacks do not count, so one that is repeated changes nothing.
+    /// Whether somebody may want to roll back the run. Rollbacks do not count, so one that is repeated changes nothing.
     pub const fn is_deploy(&self) -> bool {
         self.kind.is_deploy()
     }
@@ -167,17 +168,17 @@ pub struct Log {
 
 impl Log {
     /// Reads the keys of the objects in the [`listed_folder`].
-    pub fn from_object_keys<'p>(places: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
-        let histories = history::from_object_keys(places.clone(), prefix);
+    pub fn from_object_keys<'p>(object_keys: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
+        let histories = history::from_object_keys(object_keys.clone(), prefix);
         let mut runs = BTreeMap::new();
         let mut completions = BTreeMap::new();
         let mut confirmations = Vec::new();
-        for place in places {
-            confirmations.extend(Confirmation::parse(place, prefix));
-            if let Some((at, run)) = parse_completion_marker(place, prefix) {
-                completions.insert((run.to_owned(), at), place.to_owned());
+        for object_key in object_keys {
+            confirmations.extend(Confirmation::parse(object_key, prefix));
+            if let Some((at, run)) = parse_completion_marker(object_key, prefix) {
+                completions.insert((run.to_owned(), at), object_key.to_owned());
             }
-            let Some(LogKey { at, kind, owner, run }) = LogKey::parse(place, prefix) else {
+            let Some(LogKey { at, kind, owner, run }) = LogKey::parse(object_key, prefix) else {
                 continue;
             };
             let logged = LoggedRun {
@@ -185,7 +186,7 @@ impl Log {
                 at,
                 kind,
                 owner: Some(owner),
-                place: place.to_owned(),
+                object_key: object_key.to_owned(),
                 changed: BTreeSet::new(),
             };
             runs.insert((at, run), logged);
@@ -197,7 +198,7 @@ impl Log {
                     at: entry.time(),
                     kind: entry.occasion,
                     owner: None,
-                    place: entry.place(stack, prefix),
+                    object_key: entry.object_key(stack, prefix),
                     changed: BTreeSet::new(),
                 };
                 runs.entry((entry.time(), entry.run.clone()))
@@ -234,7 +235,7 @@ impl Log {
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
             let since = last_times.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
             if unmarked.range(since..run.at).next().is_none() {
-                needless.push(run.place.as_str());
+                needless.push(run.object_key.as_str());
             }
         }
         needless
@@ -298,15 +299,15 @@ impl Log {
         let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
             if now.since(run.at) >= SHORTEST_STAY && (!is_reached(run) || horizons.are_past(run)) {
-                obsolete.summaries.push(&run.place);
+                obsolete.summaries.push(&run.object_key);
             }
         }
 
         let names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
-        for ((run, at), place) in &self.completions {
+        for ((run, at), object_key) in &self.completions {
             // A listing of several pages may show the marker of a new run without its summary.
             if !names.contains(run) && now.since(*at) >= DAY {
-                obsolete.summaries.push(place);
+                obsolete.summaries.push(object_key);
             }
         }
 

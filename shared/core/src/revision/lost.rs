@@ -224,15 +224,15 @@ pub struct Traces {
 
 impl Traces {
     pub fn new(key: &RecordKey, prefix: &str, objects: Vec<(String, Timestamp)>) -> Self {
-        let places = objects.iter().map(|(place, _)| place.as_str());
-        let history = history::from_object_keys(places, prefix).remove(key).unwrap_or_default();
+        let object_keys = objects.iter().map(|(object_key, _)| object_key.as_str());
+        let history = history::from_object_keys(object_keys, prefix).remove(key).unwrap_or_default();
         Self { key: key.clone(), prefix: prefix.to_owned(), history, objects }
     }
 
     /// Whether the last deploy has failed.
     pub fn has_failure(&self) -> bool {
         let marker = history::failure_marker(&self.key, &self.prefix);
-        self.objects.iter().any(|(place, _)| *place == marker)
+        self.objects.iter().any(|(object_key, _)| *object_key == marker)
     }
 
     /// Whether a run has been here that the record of the root, or its absence, does not show. That run may also have changed nothing.
@@ -267,8 +267,10 @@ impl Traces {
         known.extend(root.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
 
         let folder = format!("{}revisions/", key.templates(prefix));
-        let is_unknown = |(place, written): &(String, Timestamp)| {
-            place.starts_with(&folder) && !known.contains(place) && written.as_secs() >= last.time().as_secs()
+        let is_unknown = |(object_key, written): &(String, Timestamp)| {
+            object_key.starts_with(&folder)
+                && !known.contains(object_key)
+                && written.as_secs() >= last.time().as_secs()
         };
         self.objects.iter().any(is_unknown).then_some(last)
     }
@@ -429,13 +431,14 @@ mod tests {
             let entry =
                 EntryKey { at: hour * HOUR, occasion: RunKind::Deploy, before, run: format!("run-{hour}") };
             let ended = Timestamp::from_millis(hour * HOUR + 9000);
-            objects.push((entry.place(&key(), "p"), entry.time()));
+            objects.push((entry.object_key(&key(), "p"), entry.time()));
             objects.push((key().revision("p", &digest(hour)), ended));
             markers.push(completion_marker("p", &entry.run, ended));
         }
 
-        let places = objects.iter().map(|(place, _)| place).chain(&markers).map(String::as_str);
-        let log = Log::from_object_keys(places, "p");
+        let object_keys =
+            objects.iter().map(|(object_key, _)| object_key).chain(&markers).map(String::as_str);
+        let log = Log::from_object_keys(object_keys, "p");
         (Traces::new(&key(), "p", objects), log)
     }
 

@@ -47,14 +47,14 @@ pub struct RestoreReport {
 
 /// The record that takes the place of a lost one.
 #[derive(Clone, Debug)]
-pub struct Restoration {
+pub struct RestoredRecord {
     pub record: Record,
     /// Whether the record is deleted again. It is then empty, and only tells later runs that its absence is meant.
     pub is_deleted: bool,
     pub report: RestoreReport,
 }
 
-impl Restoration {
+impl RestoredRecord {
     /// Brings back the version that cdkd has written last, without the resources that other stacks have taken in since.
     ///
     /// # Errors
@@ -175,13 +175,13 @@ mod tests {
         let older =
             lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
 
-        let report = Restoration::from_last_version(&older, |_| false).unwrap().report;
+        let report = RestoredRecord::from_last_version(&older, |_| false).unwrap().report;
         assert_eq!(report.restored, ["New"]);
         assert_eq!(report.forgotten, ["Moved"]);
-        assert!(Restoration::from_last_version(&lost(Loss::Missing, None, None), |_| false).is_err());
+        assert!(RestoredRecord::from_last_version(&lost(Loss::Missing, None, None), |_| false).is_err());
 
         let imported_elsewhere =
-            Restoration::from_last_version(&older, |state| state.id().as_str() == "New").unwrap();
+            RestoredRecord::from_last_version(&older, |state| state.id().as_str() == "New").unwrap();
         assert_eq!(imported_elsewhere.record.addresses().collect::<Vec<_>>(), ["Kept"]);
         assert_eq!(imported_elsewhere.report.forgotten, ["Moved", "New"]);
     }
@@ -192,16 +192,16 @@ mod tests {
 
         let older =
             lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
-        let accepted = Restoration::from_present(&older, is_in_other_stack).unwrap();
+        let accepted = RestoredRecord::from_present(&older, is_in_other_stack).unwrap();
         assert_eq!(accepted.record.addresses().collect::<Vec<_>>(), ["Kept"]);
         assert_eq!(accepted.report.forgotten, ["Moved", "New"]);
 
         let copied = lost(Loss::OfAnotherStack, Some(record("Prod", &["Kept", "Moved"])), None);
-        let accepted = Restoration::from_present(&copied, is_in_other_stack).unwrap();
+        let accepted = RestoredRecord::from_present(&copied, is_in_other_stack).unwrap();
         assert!(accepted.is_deleted && accepted.record.is_empty());
 
         let renamed = lost(Loss::OfAnotherStack, Some(record("Old", &["Kept"])), None);
-        let accepted = Restoration::from_present(&renamed, is_in_other_stack).unwrap();
+        let accepted = RestoredRecord::from_present(&renamed, is_in_other_stack).unwrap();
         assert!(
             !accepted.is_deleted && accepted.record.belongs_to(&key("Dev")) && accepted.record.len() == 1
         );

@@ -14,7 +14,7 @@ use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 use crate::template::parse_document;
 
-/// Where the revision of a stack is. Whoever needs it fetches the [`places`](Self::places), and passes them to
+/// Where the revision of a stack is. Whoever needs it fetches the [`object_keys`](Self::object_keys), and passes them to
 /// [`read`](Self::read).
 #[derive(Clone, Debug)]
 pub struct RevisionSource {
@@ -61,7 +61,7 @@ impl RevisionSource {
     }
 
     /// Returns the keys of the objects in the state bucket from which the revision is read.
-    pub fn places(&self) -> Vec<String> {
+    pub fn object_keys(&self) -> Vec<String> {
         match &self.kind {
             Kind::Stored(digest) => vec![self.key.revision(&self.prefix, digest)],
             Kind::KeptTemplates { paths, .. } => paths.iter().map(|path| self.kept_template(path)).collect(),
@@ -77,14 +77,14 @@ impl RevisionSource {
     pub fn read(&self, objects: &BTreeMap<String, Vec<u8>>) -> Result<Revision> {
         match &self.kind {
             Kind::Stored(digest) => {
-                let place = self.key.revision(&self.prefix, digest);
-                let body = objects.get(&place).ok_or_else(|| self.mismatch("it is missing"))?;
+                let object_key = self.key.revision(&self.prefix, digest);
+                let body = objects.get(&object_key).ok_or_else(|| self.mismatch("it is missing"))?;
                 if Digest::compute(body) != *digest {
                     return Err(self.mismatch("it was changed after it was written"));
                 }
                 format::read(body).map_err(|why| {
                     why.into_error(
-                        &format!("`{place}`"),
+                        &format!("`{object_key}`"),
                         "deploy the stack's app, which saves its template again",
                     )
                 })
@@ -178,13 +178,13 @@ pub fn is_lacking(error: &Error) -> bool {
 /// are stored.
 ///
 /// While no revision belongs to the records, everything stays: it may be all that tells the search for secrets what to look for.
-pub fn is_obsolete(records: &StackRecords, prefix: &str, place: &str) -> bool {
+pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bool {
     let Some(digest) = records.revision() else { return false };
     if !records.is_intact() {
         return false;
     }
     let mut attempts =
         records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
-    place != records.key_of(&StackPath::ROOT).revision(prefix, &digest)
-        && attempts.all(|attempt| attempt != place)
+    object_key != records.key_of(&StackPath::ROOT).revision(prefix, &digest)
+        && attempts.all(|attempt| attempt != object_key)
 }

@@ -57,7 +57,7 @@ impl Bucket {
         let EncodedRevision { digest, body } = revision().encode();
         bucket.objects.insert(key().revision("cdkd", &digest), body);
         let records = bucket.change(|records| records.switch_to(digest));
-        bucket.objects.retain(|place, _| !is_obsolete(&records, "cdkd", place));
+        bucket.objects.retain(|object_key, _| !is_obsolete(&records, "cdkd", object_key));
         bucket
     }
 
@@ -95,7 +95,7 @@ impl Bucket {
         let records = self.records.iter();
         let source = RevisionSource::from_records(&key(), "cdkd", records);
         let mut objects = self.objects.clone();
-        objects.retain(|place, _| source.places().contains(place));
+        objects.retain(|object_key, _| source.object_keys().contains(object_key));
         source.read(&objects)
     }
 
@@ -210,12 +210,12 @@ fn a_repeated_deploy_has_the_same_revision() {
 #[test]
 fn only_the_named_revision_and_the_attempts_of_existing_stacks_stay() {
     let records = Bucket::deployed().change(|_| ());
-    for (place, is_deleted) in [
+    for (object_key, is_deleted) in [
         (key().revision("cdkd", &revision().encode().digest), false),
         (key().revision("cdkd", &Digest::compute(b"earlier")), true),
         (StackPath::from("Child").record_key(&key()).attempted_template("cdkd"), false),
         (StackPath::from("Retained").record_key(&key()).attempted_template("cdkd"), true),
     ] {
-        assert_eq!(is_obsolete(&records, "cdkd", &place), is_deleted, "{place}");
+        assert_eq!(is_obsolete(&records, "cdkd", &object_key), is_deleted, "{object_key}");
     }
 }

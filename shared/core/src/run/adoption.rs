@@ -12,7 +12,7 @@ use crate::json;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::provider::custom_attributes::is_credential;
 use crate::provider::identifier_of_adopted;
-use crate::provider::single_resource_stack::has_to_remain;
+use crate::provider::single_resource_stack::is_unadoptable;
 use crate::resource_types::CFN_JSON;
 use crate::run::documents::adoption::{Readings, Survey, UsedAttribute, Visibility, warning_of_missing};
 use crate::run::plan::Deployment;
@@ -256,7 +256,7 @@ impl<'d> StackSurvey<'d> {
 
         // CloudFormation resolves no references to secrets for a handler or for an instance.
         if schema::is_custom(&step.type_name) {
-            return remains(step);
+            return is_unadopted(step);
         }
         if step.provisioner.has_own_stack()
             && (has_it(&properties["UserData"]) || has_it(&properties["Metadata"]))
@@ -296,7 +296,7 @@ impl<'d> StackSurvey<'d> {
         });
         // The custom resources that can never leave are those of CDK, whose attributes are no secrets.
         let is_documented = if schema::is_custom(&step.type_name) {
-            remains(step)
+            is_unadopted(step)
         } else {
             schema::is_listed(&step.type_name)
         };
@@ -321,8 +321,8 @@ impl<'d> StackSurvey<'d> {
     }
 }
 
-fn remains(step: &Step) -> bool {
-    step.identifier.as_ref().is_some_and(|id| has_to_remain(&step.type_name, id, &step.desired))
+fn is_unadopted(step: &Step) -> bool {
+    step.identifier.as_ref().is_some_and(|id| is_unadoptable(&step.type_name, id, &step.desired))
 }
 
 fn no_room_for_probes(key: &RecordKey) -> Error {

@@ -36,14 +36,14 @@ pub fn is_over(deploy: &Deploy, now: Timestamp) -> bool {
 }
 
 /// Returns those of the stacks that are `over` which nothing needs any more. Each group is one run, and has several stacks only if
-/// these need each other in a circle. A stack that waits for another one goes with a later sweep.
+/// these need each other in a cycle. A stack that waits for another one goes with a later sweep.
 pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<BTreeSet<RecordKey>> {
     let edges = Edges::on_record(records);
     let mut groups = BTreeSet::new();
     for key in over {
         let mut group = edges.dependents([key]);
         // This is also true for the usual case, a stack without any dependents.
-        let is_circle =
+        let is_cycle =
             group.iter().all(|other| over.contains(other) && edges.dependents([other]).contains(key));
         group.insert(key.clone());
         // An import may come from a stack under another name than its record says, which only the scan knows.
@@ -54,7 +54,7 @@ pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<B
                 found.consumers.iter().any(|consumer| !group.contains(&lock_of(&consumer.key)))
             })
         };
-        if is_circle && readers::check_complete(key, records).is_ok() && !group.iter().any(is_imported) {
+        if is_cycle && readers::check_complete(key, records).is_ok() && !group.iter().any(is_imported) {
             groups.insert(group);
         }
     }

@@ -82,7 +82,7 @@ impl Producers {
 /// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
 /// `record` has the resource states of nested stacks.
 pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
-    // A moved resource goes back, and accepted drift is meant to be undone.
+    // A moved resource goes back, and accepted drift is meant to be reverted.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;
     }

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use crate::address::{ResourceAddress, StackPath};
 use crate::name::RecordKey;
 use crate::protocol::handshake::{ExportLoss, StackIntent};
+use crate::references::deleted::DeletedResources;
 use crate::references::export_state;
 use crate::references::imports::{Reads, RecordAction, Save, record_imports};
-use crate::references::removed::RemovedResources;
 use crate::run::steps::begin::{Begun, note_deploy};
 use crate::run::steps::resolve::Planned;
 use crate::stack_plan::{self, Exposure, Plan, Retained};
@@ -31,7 +31,7 @@ impl Planned {
             sources: self.plan.imports.sources(),
             claims: claims.collect(),
             takes: ExportLoss::Some { lost: difference.lost(), changed: difference.changed },
-            removed: self.removed.clone(),
+            deleted: self.deleted.clone(),
         }
     }
 
@@ -78,7 +78,7 @@ pub fn destroy_intent(
     let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
     let exposure = Exposure::from_records(records.values());
-    let mut removed = RemovedResources::default();
+    let mut deleted = DeletedResources::default();
     let mut states =
         records.values().flat_map(|record| record.resource_states().chain(record.pending_resources()));
     if states.any(|(_, state)| exposure.covers(state)) {
@@ -87,13 +87,13 @@ pub fn destroy_intent(
         let mut deletes =
             stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
         exposure.mark(&mut deletes);
-        removed = RemovedResources::exposed(&deletes, &record);
+        deleted = DeletedResources::exposed(&deletes, &record);
     }
-    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, removed }
+    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, deleted }
 }
 
 /// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before
-/// [`take_back`]. `found` are the records by their paths, as they were before the intent.
+/// [`roll_back`]. `found` are the records by their paths, as they were before the intent.
 pub fn remove_empty_nested(record: &Record, found: &BTreeMap<StackPath, Record>) -> Vec<Change> {
     let was_there = |path: &ResourceAddress| {
         let (parent, logical_id) = path.parts();
@@ -103,9 +103,9 @@ pub fn remove_empty_nested(record: &Record, found: &BTreeMap<StackPath, Record>)
     empty.into_iter().map(|logical_id| Change::Remove { address: logical_id }).collect()
 }
 
-/// Takes the intent back. A run that was refused before its first call leaves the records as it found them
+/// Rolls the intent back. A run that was refused before its first call leaves the records as it found them
 /// (requirement E28). Returns what has to be done with the record of the root.
-pub fn take_back(
+pub fn roll_back(
     records: &mut StackRecords,
     found: &BTreeMap<StackPath, Record>,
     begun: &Begun,
@@ -113,8 +113,8 @@ pub fn take_back(
     let mut record_action = RecordAction::Save;
     for (path, record) in records.own_mut() {
         let found = found.get(path);
-        export_state::undo(record, found, begun.withdrawn(path));
-        let own = record_imports(record, &Reads::default(), Save::Undone { found });
+        export_state::roll_back_intent(record, found, begun.withdrawn(path));
+        let own = record_imports(record, &Reads::default(), Save::AsFound { found });
         if path.is_root() {
             record_action = own;
         }
@@ -147,14 +147,14 @@ mod tests {
             ..StackChanges::default()
         };
         Planned {
-            removed: RemovedResources::default(),
+            deleted: DeletedResources::default(),
             plan: Plan { nested: [("N".into(), "arn:n".into())].into(), ..Plan::new(&key("P")) },
             parts: [(StackPath::ROOT, changes(&["X"], &["New"])), ("N".into(), changes(&[], &["Inner"]))]
                 .into(),
         }
     }
 
-    /// Writes the intent to the stored records, and takes it back.
+    /// Writes the intent to the stored records, and rolls it back.
     fn there_and_back(
         stored: &BTreeMap<StackPath, Record>,
         begun: &Begun,
@@ -169,7 +169,7 @@ mod tests {
         for change in remove_empty_nested(&records.record, stored) {
             change.apply(&mut records.record);
         }
-        let record_action = take_back(&mut records, stored, begun);
+        let record_action = roll_back(&mut records, stored, begun);
         (written, records, record_action)
     }
 

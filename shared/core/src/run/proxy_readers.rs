@@ -3,8 +3,8 @@
 use super::proxy_stack::is_secret;
 use crate::address::StackPath;
 use crate::error::Result;
+use crate::references::deleted::DeletedResources;
 use crate::references::exports::OutputEntries;
-use crate::references::removed::RemovedResources;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::stack_plan::Plan;
 use crate::state::ProxySettings;
@@ -25,13 +25,13 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let root = tree.stack(&StackPath::ROOT)?;
         let references = listing.references(&root.template.output_references(&root.conditions));
-        let removed = RemovedResources::from_deletes(plan.steps(), &self.record);
+        let deleted = DeletedResources::from_deletes(plan.steps(), &self.record);
         let doubtful = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
-        let at_risk = RemovedResources::from_steps(doubtful, &self.record);
+        let at_risk = DeletedResources::from_steps(doubtful, &self.record);
 
         let mut warnings = Vec::new();
         for (name, value) in self.record.outputs().iter().filter(|(name, _)| read.contains(*name)) {
-            let named = |resources: &RemovedResources| {
+            let named = |resources: &DeletedResources| {
                 resources.named(value, None, references.named_by(name)).cloned()
             };
             let outcome = match listing.entries.get(name) {
@@ -40,7 +40,7 @@ impl UnplannedStack {
                 Some(entry) if is_secret(entry) || !settings.exports => {
                     "is no longer shared with CloudFormation".to_owned()
                 }
-                Some(_) => match (named(&removed), named(&at_risk)) {
+                Some(_) => match (named(&deleted), named(&at_risk)) {
                     (Some(id), _) => format!("refers to `{id}`, which is replaced or deleted"),
                     (None, Some(id)) => format!("refers to `{id}`, which may be replaced"),
                     (None, None) => continue,

@@ -1,5 +1,5 @@
-//! A run can repeat the [revision](crate::revision) of a stack: for a redeploy, to undo drift, or because the stack
-//! [follows](super::followers). These checks keep it from undoing a later deploy.
+//! A run can repeat the [revision](crate::revision) of a stack: for a redeploy, to revert drift, or because the stack
+//! [follows](super::followers). These checks keep it from rolling back a later deploy.
 
 use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
@@ -47,7 +47,7 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
-    /// Whether the run is only to undo accepted drift.
+    /// Whether the run is only to revert accepted drift.
     fn is_revert(&self) -> bool {
         let config = &self.stack.inputs.config;
         config.repeated_revision.is_some()
@@ -114,8 +114,8 @@ impl UnplannedStack {
             return;
         }
 
-        let mut spared = match self.restoration() {
-            Some(restoration) => SparedLeftovers::for_rollback(&plan.deletes, restoration),
+        let mut spared = match self.rollback_resources() {
+            Some(rollback_resources) => SparedLeftovers::for_rollback(&plan.deletes, rollback_resources),
             None => SparedLeftovers::default(),
         };
         spared.add_those_without_consent(plan, &self.record, &self.allowed_leftovers);

@@ -14,12 +14,12 @@ use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
 use crate::name::{ExportName, RecordKey};
+use crate::references::deleted::DeletedResources;
 use crate::references::export_state::{self, lock_of};
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
 use crate::references::imports::Reads;
 use crate::references::origins;
-use crate::references::removed::RemovedResources;
 use crate::references::scan::Consumer;
 use crate::run::steps::resolve::{UnplannedStack, before};
 use crate::stack_plan::{Operation, Plan, Step, is_wanted_in};
@@ -172,7 +172,7 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let all = RemovedResources::all(&self.record);
+        let all = DeletedResources::all(&self.record);
         // A resource that has left is protected in its new stack.
         let has_left = |address: &ResourceAddress| {
             self.record.departures().iter().any(|(left, _)| left.address() == address)
@@ -251,7 +251,7 @@ impl UnplannedStack {
         if records.is_empty() {
             return inferred;
         }
-        let all = RemovedResources::all(&self.record);
+        let all = DeletedResources::all(&self.record);
         for (path, record) in records {
             let record = before(record);
             for (name, value) in record.importable() {
@@ -270,7 +270,7 @@ impl UnplannedStack {
         &self,
         path: &StackPath,
         record: &Record,
-        all: &RemovedResources,
+        all: &DeletedResources,
         name: &ExportName,
         value: &Value,
     ) -> BTreeSet<ResourceAddress> {

@@ -460,7 +460,7 @@ fn is_type(node: &Value, name: &str) -> bool {
 
 /// Follows `$ref` within a schema.
 fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
-    // Longer chains do not occur, and the limit ends a circle.
+    // Longer chains do not occur, and the limit ends a cycle.
     for _ in 0..8 {
         let Some(pointer) = node.get("$ref").and_then(Value::as_str) else { return Some(node) };
         node = schema.pointer(pointer.strip_prefix('#')?)?;

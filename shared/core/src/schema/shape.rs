@@ -26,7 +26,7 @@ use serde_json::Value;
 ///
 /// Members that stay as they are do not appear in the text. The last member may be `*`, which stands for all
 /// other names, as in a map. For example, `Enabled?,Rules[:1;Id,Days#` has a boolean, and a list of objects
-/// that have a string and an integer. Objects may refer to each other in a circle, as the statements of a web
+/// that have a string and an integer. Objects may refer to each other in a cycle, as the statements of a web
 /// ACL do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, derive_more::Display)]
 pub struct Shapes(String);
@@ -391,7 +391,7 @@ impl<'s> Layout<'s> {
     fn remove_members_without_scalars(&mut self) {
         let mut has_scalars = vec![false; self.objects.len()];
         // The loop ends when no further object is found to contain scalars. Objects that only lead to each
-        // other in a circle contain none.
+        // other in a cycle contain none.
         loop {
             let now: Vec<bool> = self
                 .objects
@@ -425,7 +425,7 @@ impl<'s> Layout<'s> {
 
     /// Returns a number for each object. Equal objects have the same number. All objects count as equal
     /// first, and those that differ are separated until nothing changes. This also works for objects that
-    /// refer to each other in a circle.
+    /// refer to each other in a cycle.
     fn equivalence_classes(&self) -> Vec<usize> {
         let mut classes = vec![0; self.objects.len()];
         let mut count = 1;
@@ -592,7 +592,7 @@ mod tests {
     /// Alternatives that lead back to themselves multiply. Reading them stops at the limit, and then nothing
     /// is known.
     #[test]
-    fn reading_alternatives_in_a_circle_ends() {
+    fn reading_alternatives_in_a_cycle_ends() {
         let alternatives = |names: [&str; 3]| -> Value {
             let branches = names.map(|name| {
                 let name = format!("#/definitions/{name}");

@@ -17,7 +17,7 @@ use crate::value::Secret;
 pub(crate) const EXAMINER: u64 = 4;
 
 /// Returns the key of the document in the state bucket: `cdkd-scrub/{prefix}/{region}.json`.
-pub fn place(prefix: &str, region: &Region) -> String {
+pub fn object_key(prefix: &str, region: &Region) -> String {
     format!("cdkd-scrub/{prefix}/{region}.json")
 }
 

@@ -18,8 +18,8 @@ pub struct Finding {
     /// The positions of the plaintext among those with which the redactor was made. There are none if only the place
     /// shows that the text is a secret.
     pub numbers: Vec<usize>,
-    /// The place in the document, such as `resources.Db.properties.Password`, without plaintexts.
-    pub place: String,
+    /// The location in the document, such as `resources.Db.properties.Password`, without plaintexts.
+    pub location: String,
     /// Why the plaintext stays, or `None` if it was replaced.
     pub stays: Option<Obstacle>,
 }
@@ -147,8 +147,8 @@ impl<'c> Cleaner<'c> {
     /// Adds a finding for the current place.
     fn note(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
         // A key may have the plaintext of a secret, and the place becomes a part of the report.
-        let place = self.redactor.text(&self.path.join("."));
-        self.findings.push(Finding { secret: secret.clone(), numbers, place, stays });
+        let location = self.redactor.text(&self.path.join("."));
+        self.findings.push(Finding { secret: secret.clone(), numbers, location, stays });
     }
 
     /// Notes the plaintexts in a name, which is never changed (requirement S10). A mere word in it is no secret.

@@ -165,8 +165,8 @@ impl Evidence {
     /// Adds what is deployed of a stack. `documents` are its current records, revisions and templates, with their keys.
     pub fn add_stack(&mut self, documents: &[(String, Vec<u8>)], prefix: &str) {
         let mut records: Vec<(RecordKey, Record)> = Vec::new();
-        for (place, body) in documents {
-            let Some(kind) = Kind::classify(place, prefix) else { continue };
+        for (object_key, body) in documents {
+            let Some(kind) = Kind::classify(object_key, prefix) else { continue };
             self.add_version(&kind, body);
             if let Kind::Record(key) = kind
                 && let Ok(record) = Record::parse(body, &key)
@@ -186,7 +186,7 @@ impl Evidence {
                     .map_or_else(|| key.kept_template(prefix), |digest| key.revision(prefix, &digest)),
             );
         }
-        let deployed = documents.iter().filter(|(place, _)| sources.contains(place));
+        let deployed = documents.iter().filter(|(object_key, _)| sources.contains(object_key));
         let deployed: Value =
             deployed.filter_map(|(_, body)| serde_json::from_slice::<Value>(body).ok()).collect();
         self.add_input(&deployed);

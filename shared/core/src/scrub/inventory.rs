@@ -376,8 +376,8 @@ mod tests {
             ("runs/n/scrub/report.json", None),
             ("a/b2/Web/eu-west-1/state.json", None),
         ];
-        for (place, kind) in table {
-            assert_eq!(Kind::classify(place, "a/b"), kind, "{place}");
+        for (object_key, kind) in table {
+            assert_eq!(Kind::classify(object_key, "a/b"), kind, "{object_key}");
         }
     }
 

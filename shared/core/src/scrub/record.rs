@@ -448,10 +448,10 @@ mod tests {
         let redactor = Redactor::new(all.iter().map(|(plain, secret)| KnownSecret { plain, secret }));
         let record = object(record.clone());
         let (found, cleaned) = clean(&record, wanted, &redactor, &BTreeSet::new(), &Evidence::default());
-        let place = |finding: &Finding| {
-            format!("{}{}", finding.place, if finding.stays.is_some() { "!" } else { "" })
+        let location = |finding: &Finding| {
+            format!("{}{}", finding.location, if finding.stays.is_some() { "!" } else { "" })
         };
-        (found.iter().map(place).collect(), Value::Object(cleaned.unwrap_or(record)))
+        (found.iter().map(location).collect(), Value::Object(cleaned.unwrap_or(record)))
     }
 
     /// A record of an earlier tool in which two secrets stand in plain text in every place.
@@ -505,7 +505,7 @@ mod tests {
             "future": {"kept": [1.10, API]}, "lastModified": 7,
         });
         assert_eq!(record, expected);
-        let stays: Vec<_> = found.iter().filter(|place| place.ends_with('!')).collect();
+        let stays: Vec<_> = found.iter().filter(|location| location.ends_with('!')).collect();
         assert_eq!(stays, [&format!("outputs.pre-{DB}!"), "imports!"]);
         assert_eq!(found.len(), 13, "{found:?}");
         // Nothing is left to do.
@@ -558,7 +558,7 @@ mod tests {
         assert!(records.len() > 70, "{}", records.len());
         for record in records {
             let (found, now) = cleaned(&[("planted-7", DB)], &Wanted::default(), &record);
-            let is_reported = found.iter().any(|place| place.ends_with('!'));
+            let is_reported = found.iter().any(|location| location.ends_with('!'));
             assert_eq!(now.to_string().contains("planted-7"), is_reported, "{found:?} in {record}");
             assert!(!found.is_empty() && !found.concat().contains("planted-7"), "{found:?} in {record}");
         }

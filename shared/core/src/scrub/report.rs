@@ -51,7 +51,8 @@ pub struct FoundSecret {
     pub since: Timestamp,
     /// Whether the secret has another value by now. It is `None` if nobody can tell.
     pub rotated: Option<bool>,
-    pub places: Vec<SecretLocation>,
+    #[serde(rename = "places")]
+    pub locations: Vec<SecretLocation>,
 }
 
 impl FoundSecret {
@@ -170,17 +171,17 @@ impl Examined {
             };
 
             known.add_times(&secret);
-            for place in secret.places {
+            for location in secret.locations {
                 match known
-                    .places
+                    .locations
                     .iter_mut()
-                    .find(|other| other.object == place.object && other.path == place.path)
+                    .find(|other| other.object == location.object && other.path == location.path)
                 {
                     Some(other) => {
-                        other.versions = count(other.versions, place.versions);
-                        other.remedy = other.remedy.take().or(place.remedy);
+                        other.versions = count(other.versions, location.versions);
+                        other.remedy = other.remedy.take().or(location.remedy);
                     }
-                    None => known.places.push(place),
+                    None => known.locations.push(location),
                 }
             }
         }
@@ -225,35 +226,39 @@ impl Findings {
         region: &str,
         is_newest: impl Fn(usize) -> Option<bool>,
     ) {
-        for finding @ Finding { secret, numbers, place, stays } in found {
+        for finding @ Finding { secret, numbers, location, stays } in found {
             self.depends_on_app |=
                 matches!(stays, Some(Obstacle::InApp | Obstacle::InOutput | Obstacle::OnlyLooksRandom));
             if finding.is_by_chance() {
-                self.by_chance.entry(reference(secret)).or_insert_with(|| place.clone());
+                self.by_chance.entry(reference(secret)).or_insert_with(|| location.clone());
                 continue;
             }
             self.left |= stays.is_some();
             let reference = reference(secret);
             let region = secret.region.as_deref().unwrap_or(region).to_owned();
-            let known = self.secrets.entry((reference.clone(), region.clone())).or_insert_with(|| {
-                FoundSecret { reference, region, since: object.modified, rotated: None, places: Vec::new() }
-            });
+            let known =
+                self.secrets.entry((reference.clone(), region.clone())).or_insert_with(|| FoundSecret {
+                    reference,
+                    region,
+                    since: object.modified,
+                    rotated: None,
+                    locations: Vec::new(),
+                });
             known.since = known.since.min(object.modified);
             for newest in numbers.iter().filter_map(|number| is_newest(*number)) {
-                // One place with the value of today is enough to have to rotate.
+                // One location with the value of today is enough to have to rotate.
                 known.rotated = Some(known.rotated.unwrap_or(true) && !newest);
             }
-            let same =
-                |location: &&mut SecretLocation| location.object == object.key && location.path == *place;
+            let same = |other: &&mut SecretLocation| other.object == object.key && other.path == *location;
             let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
-            match known.places.iter_mut().find(same) {
+            match known.locations.iter_mut().find(same) {
                 Some(known) => {
                     known.versions += 1;
                     known.remedy = known.remedy.take().or(remedy);
                 }
-                None => known.places.push(SecretLocation {
+                None => known.locations.push(SecretLocation {
                     object: object.key.clone(),
-                    path: place.clone(),
+                    path: location.clone(),
                     versions: 1,
                     remedy,
                 }),
@@ -269,8 +274,11 @@ impl Findings {
     pub fn warning(&self, owner: &Owner) -> Option<String> {
         // The documents of a run only repeat those of its stacks.
         let Owner::Stack(key) = owner else { return None };
-        let matches: Vec<String> =
-            self.by_chance.iter().map(|(reference, place)| format!("`{reference}` at `{place}`")).collect();
+        let matches: Vec<String> = self
+            .by_chance
+            .iter()
+            .map(|(reference, location)| format!("`{reference}` at `{location}`"))
+            .collect();
         self.has_matches_by_chance().then(|| {
             format!(
                 "{key} has values that match a secret but look like ordinary settings, so they were not removed: {}; {}",
@@ -312,9 +320,9 @@ impl Report {
         for secret in self.examined.iter().flat_map(|examined| &examined.secrets) {
             let known = all
                 .entry((&secret.reference, &secret.region))
-                .or_insert_with(|| FoundSecret { places: Vec::new(), ..secret.clone() });
+                .or_insert_with(|| FoundSecret { locations: Vec::new(), ..secret.clone() });
             known.add_times(secret);
-            known.places.extend(secret.places.clone());
+            known.locations.extend(secret.locations.clone());
         }
         let mut all: Vec<FoundSecret> = all.into_values().collect();
         all.sort_by_key(|secret| (secret.rotated == Some(true), secret.since));
@@ -412,7 +420,7 @@ impl Report {
         let listed = secrets.iter().take(LISTED).map(|secret| {
             json!({
                 "reference": secret.reference, "region": secret.region, "since": format_time(secret.since),
-                "rotated": secret.rotated, "places": secret.places.len(),
+                "rotated": secret.rotated, "places": secret.locations.len(),
             })
         });
         let response = json!({
@@ -507,10 +515,10 @@ mod tests {
     /// A stack whose password stood in two versions of its record, and in the name of an output.
     fn leaky(dry_run: bool) -> Report {
         let secret = Secret::own("{{resolve:secretsmanager:prod/db-AbCdEf:SecretString:password::}}");
-        let place = |place: &str, number, stays| Finding {
+        let location = |location: &str, number, stays| Finding {
             secret: secret.clone(),
             numbers: vec![number],
-            place: place.into(),
+            location: location.into(),
             stays,
         };
         let mut findings = Findings::default();
@@ -519,11 +527,11 @@ mod tests {
         let newest = |number| Some(number == 0);
         findings.add(
             &object("v2", Timestamp::from_millis(1_796_070_352_000)),
-            &[place(password, 0, None)],
+            &[location(password, 0, None)],
             "eu-west-1",
             newest,
         );
-        let old = [place(password, 1, None), place("outputs.x", 1, Some(Obstacle::Name))];
+        let old = [location(password, 1, None), location("outputs.x", 1, Some(Obstacle::Name))];
         findings.add(&object("v1", Timestamp::from_millis(1_700_000_000_000)), &old, "eu-west-1", newest);
         let outcome = if dry_run { Outcome::Found } else { Outcome::Left };
         let web = Examined { secrets: findings.secrets(), removed_versions: 1, ..examined("Web", outcome) };
@@ -551,8 +559,8 @@ mod tests {
         let mut report = leaky(false);
         for number in 0..20 {
             let mut secret = report.examined[0].secrets[0].clone();
-            for place in &mut secret.places {
-                place.object = format!("runs/{number}/plan.json");
+            for location in &mut secret.locations {
+                location.object = format!("runs/{number}/plan.json");
             }
             let owner = Owner::Run { run: number.to_string(), stacks: Vec::new() };
             let warnings = vec!["an upload still has a secret".to_owned()];

@@ -93,18 +93,19 @@ pub fn wanted(
         lookups,
     };
 
-    let place = TemplateLocation::stack(key.stack.as_str());
+    let location = TemplateLocation::stack(key.stack.as_str());
     let mut wanted = Wanted::default();
     for (id, resource) in &template.resources {
         let properties = resource.properties.as_object().into_iter().flatten();
         // One property that cannot be evaluated does not hide the others.
         let known = properties.filter_map(|(name, value)| {
-            Some((name.clone(), template::evaluate(value, &scope, &place).ok()?))
+            Some((name.clone(), template::evaluate(value, &scope, &location).ok()?))
         });
         wanted.resources.insert(id.to_string(), known.collect());
     }
 
-    (wanted.outputs, wanted.warnings) = outputs(&template, |value| template::evaluate(value, &scope, &place));
+    (wanted.outputs, wanted.warnings) =
+        outputs(&template, |value| template::evaluate(value, &scope, &location));
     Ok(wanted)
 }
 

@@ -121,7 +121,7 @@ pub fn text_to_encode(secret: &Secret) -> Option<Text> {
 /// The content of a store. It has plaintexts, so it cannot be printed.
 pub struct AttributeStore {
     name: String,
-    /// The values from the oldest to the newest. Earlier ones stay, because an undo or another stack may need them.
+    /// The values from the oldest to the newest. Earlier ones stay, because a rollback or another stack may need them.
     fields: Map<String, Value>,
     has_changed: bool,
 }

@@ -27,7 +27,7 @@ pub fn are_changing(response: &Value, desired: &Value) -> bool {
         wanted.len() + 1 == present.len() && wanted.iter().all(|index| has(present, index));
 
     present.iter().any(|index| {
-        // An index can be deleted while it is being filled, so an undo need not wait for hours.
+        // An index can be deleted while it is being filled, so a rollback need not wait for hours.
         let is_cancelled = only_deletes_one && index["Backfilling"] == true && !has(wanted, index);
         ["CREATING", "DELETING", "UPDATING"].iter().any(|status| index["IndexStatus"] == *status)
             && !is_cancelled

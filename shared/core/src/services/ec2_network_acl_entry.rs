@@ -32,7 +32,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         calls.call(Ec2.idempotent("ReplaceNetworkAclEntry"), input).map(drop)
     }),
     delete: Some(|calls, identifier| {
-        let (acl, number, egress) = place(identifier)?;
+        let (acl, number, egress) = parse_identifier(identifier)?;
         let input = json!({ "NetworkAclId": acl, "RuleNumber": number, "Egress": egress });
         let gone = &["InvalidNetworkAclEntry.NotFound", NO_ACL];
         calls.remove(Ec2.idempotent("DeleteNetworkAclEntry"), input, gone)
@@ -82,7 +82,7 @@ fn identifier(entry: &Value) -> String {
 }
 
 /// Returns the ACL, the number of the rule, and whether it is one for outgoing traffic.
-fn place(identifier: &str) -> Step<(&str, u64, bool)> {
+fn parse_identifier(identifier: &str) -> Step<(&str, u64, bool)> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if let [acl, number, egress] = parts[..]
         && let Ok(number) = number.parse()
@@ -100,7 +100,7 @@ fn place(identifier: &str) -> Step<(&str, u64, bool)> {
 
 /// Returns an entry as EC2 describes it, if it exists.
 fn find(calls: &mut Calls<'_>, identifier: &str) -> Step<Option<Value>> {
-    let (acl, number, egress) = place(identifier)?;
+    let (acl, number, egress) = parse_identifier(identifier)?;
     let input = json!({ "NetworkAclIds": [acl] });
     let found = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[NO_ACL])?;
     let wanted = |entry: &Value| {

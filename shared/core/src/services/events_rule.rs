@@ -46,9 +46,11 @@ const TARGET: &[&str] = &[
 
 fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
     know_targets(rule)?;
-    let place = pick(rule, &["EventBusName", "Name"]);
+    let bus_and_name = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` also changes a rule that somebody else has made.
-    if let Some(there) = calls.try_call(Events.idempotent("DescribeRule"), Value::Object(place), &[GONE])? {
+    if let Some(there) =
+        calls.try_call(Events.idempotent("DescribeRule"), Value::Object(bus_and_name), &[GONE])?
+    {
         let input = json!({ "ResourceARN": there["Arn"] });
         let tags = calls.call(Events.idempotent("ListTagsForResource"), input)?;
         calls.must_be_ours(&tags["Tags"])?;
@@ -65,7 +67,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.affects_any(&["EventBusName", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }
-    let (bus, name) = place(change.identifier)?;
+    let (bus, name) = bus_and_name(change.identifier)?;
     let mut rule = change.desired.clone();
     rule["Name"] = json!(name);
     rule["EventBusName"] = json!(bus);
@@ -84,7 +86,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
-    let (bus, name) = place(arn)?;
+    let (bus, name) = bus_and_name(arn)?;
     let input = json!({ "EventBusName": bus, "Rule": name });
     let targets = calls.try_call(Events.idempotent("ListTargetsByRule"), input, &[GONE])?;
     let Some(targets) = targets else { return Ok(()) };
@@ -106,7 +108,7 @@ fn know_targets(rule: &Value) -> Step<()> {
 
 /// Returns the name of the bus and that of the rule. The ARN ends with `rule/name`, or `rule/bus/name` for a bus that is not the
 /// default one. The name of a partner's bus contains slashes.
-fn place(arn: &str) -> Step<(&str, &str)> {
+fn bus_and_name(arn: &str) -> Step<(&str, &str)> {
     let (_, path) = arn.split_once(":rule/").ok_or(Stop::ByCloudControl)?;
     Ok(path.rsplit_once('/').unwrap_or(("default", path)))
 }

@@ -76,7 +76,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             calls.remove(Iam.idempotent("DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
         }
     }
-    // New rights come before old ones go, because the role may be in use.
+    // New permissions come before old ones go, because the role may be in use.
     let (attached, detached) = change.items("ManagedPolicyArns");
     let (changed, old) = change.items("Policies");
     attach(calls, name, &attached)?;

@@ -11,10 +11,12 @@ use super::changes::masked;
 use super::changes::pins::Pins;
 use super::changes::snapshots::{Capture, Freshness};
 use super::checks::validation::{
-    check_length, check_missing_stack, check_names, check_parts, check_service_only, place,
+    check_length, check_missing_stack, check_names, check_parts, check_service_only, location,
 };
 use super::removal::deletes::{deletes_in, deletion_policy};
-use super::rollback::resources::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
+use super::rollback::resources::{
+    ROLLBACK, RollbackResources, cancel_deletes, cannot_return, no_longer_fits,
+};
 use super::values::planned_values::{PlannedChange, PlannedResources};
 use super::values::recorded::can_be_read;
 use super::{
@@ -32,7 +34,7 @@ use crate::schema;
 use crate::schema::TypeSchema;
 use crate::secrets::attribute_store::{is_kept_credential, is_kept_on_suspicion};
 use crate::services;
-use crate::state::{Record, Remnant, ResourceState};
+use crate::state::{Record, ResourceState, Taint};
 use crate::template::{ChangeLikelihood, Imports, Resource, StackTree, Template, ValueSources};
 use crate::value::{Node, Reason};
 
@@ -48,7 +50,7 @@ pub fn build(
     imports: &dyn Imports,
     recreate: &[ResourceAddress],
 ) -> Result<Plan> {
-    build_restoring(tree, record, imports, recreate, None, false)
+    build_for_rollback(tree, record, imports, recreate, None, false)
 }
 
 /// Like [`build`]. In a rollback, it takes the resources of the earlier deploy into use again. `is_adoption` says that the run takes
@@ -56,12 +58,12 @@ pub fn build(
 ///
 /// # Errors
 /// Returns those of [`build`], and `CannotRollBack` for a resource with data that exists and cannot return.
-pub(crate) fn build_restoring(
+pub(crate) fn build_for_rollback(
     tree: &StackTree<'_>,
     record: &Record,
     imports: &dyn Imports,
     recreate: &[ResourceAddress],
-    restoration: Option<&Restoration>,
+    rollback_resources: Option<&RollbackResources>,
     is_adoption: bool,
 ) -> Result<Plan> {
     // `dependencies` has what the templates say. `needs` also has the edges into and out of nested stacks.
@@ -80,7 +82,7 @@ pub(crate) fn build_restoring(
         planned_values: &planned_values,
         imports,
         recreate,
-        restoration,
+        rollback_resources,
         is_adoption,
         pins: Pins { tree, needs: &dependencies, record },
         warnings: RefCell::default(),
@@ -128,7 +130,7 @@ pub(crate) fn build_restoring(
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,
-            Err(error) => errors.push(error.place(&place(&stack.key, &id.logical_id()))),
+            Err(error) => errors.push(error.location(&location(&stack.key, &id.logical_id()))),
         }
     }
 
@@ -136,17 +138,17 @@ pub(crate) fn build_restoring(
     warnings.extend(planner.warnings.take());
     warnings.extend(record.warnings_of_unanswered_creates());
     warnings.extend(super::adoption::release_warnings::for_moves(tree, record));
-    warnings.extend(super::checks::default_rules::warnings(&applies, record, restoration.is_some()));
+    warnings.extend(super::checks::default_rules::warnings(&applies, record, rollback_resources.is_some()));
 
     wait_only_for_steps(&mut applies, &needs);
 
     let mut deletes = deletes_in(tree, record)?;
-    if let Some(restoration) = restoration {
+    if let Some(rollback_resources) = rollback_resources {
         cancel_deletes(&applies, &mut deletes);
-        warnings.extend(restoration.warnings_of_retained(applies.iter().chain(&deletes)));
-        warnings.extend(restoration.spare(&mut applies));
-        warnings.extend(restoration.spare(&mut deletes));
-        warnings.extend(restoration.warnings_of_successors(&applies, record));
+        warnings.extend(rollback_resources.warnings_of_retained(applies.iter().chain(&deletes)));
+        warnings.extend(rollback_resources.spare(&mut applies));
+        warnings.extend(rollback_resources.spare(&mut deletes));
+        warnings.extend(rollback_resources.warnings_of_successors(&applies, record));
     }
 
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
@@ -191,7 +193,7 @@ pub(super) struct Planner<'p> {
     pub planned_values: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
     recreate: &'p [ResourceAddress],
-    restoration: Option<&'p Restoration>,
+    rollback_resources: Option<&'p RollbackResources>,
     is_adoption: bool,
     pins: Pins<'p>,
     /// The warnings about resources that stay although they no longer fit.
@@ -234,7 +236,7 @@ fn warning_of_type(step: &Step) -> Option<String> {
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     let state = left.before.as_ref()?;
     let is_pending_delete = left.id != left.address;
-    if !is_pending_delete || Remnant::from_state(state).is_some() {
+    if !is_pending_delete || Taint::from_state(state).is_some() {
         return None;
     }
 
@@ -277,8 +279,9 @@ impl Planner<'_> {
         let desired = self.desired(address, schema)?;
 
         // A resource that remains in a stack of CloudFormation may have properties that cdkd could not give to a new one.
-        let remains = self.is_adoption || same_type.is_some_and(|state| Address::from_state(state).is_some());
-        check_service_only(type_name, &desired, remains)?;
+        let is_unadopted =
+            self.is_adoption || same_type.is_some_and(|state| Address::from_state(state).is_some());
+        check_service_only(type_name, &desired, is_unadopted)?;
         let as_new_resource = check_service_only(type_name, &desired, self.is_adoption);
         let uses_changing_value = self.planned_values.met.get().is_some();
 
@@ -288,10 +291,13 @@ impl Planner<'_> {
         let unread = self.unread(&desired);
         let is_certain = desired.unknown().is_none();
         let with_unknowns = (!is_certain).then(|| desired.clone());
-        // A rollback often follows a cancellation at once, while the handler is still at work. So the deploy after it repeats the undo.
-        let undone = self.restoration.and(state).and_then(ResourceState::without_unanswered_update);
-        let before =
-            undone.as_ref().or(state).map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
+        // A rollback often follows a cancellation at once, while the handler is still at work. So the deploy after it repeats the rollback.
+        let rolled_back =
+            self.rollback_resources.and(state).and_then(ResourceState::without_unanswered_update);
+        let before = rolled_back
+            .as_ref()
+            .or(state)
+            .map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
         let mut desired = in_recorded_form(schema, desired, &tags);
         for name in unread {
             if let Some(value) = before.get(&name) {
@@ -310,7 +316,7 @@ impl Planner<'_> {
         let change = PropertyChange { before: assumed.as_ref().unwrap_or(&before), ..as_stored };
 
         if let Some(earlier) = self.returning(address, change, is_certain)? {
-            return self.restoring_step(address, resource, provider, desired, earlier).map(Some);
+            return self.rollback_step(address, resource, provider, desired, earlier).map(Some);
         }
 
         // A resource whose only change is the place of its assets is shown as such.
@@ -422,18 +428,18 @@ impl Planner<'_> {
         change: PropertyChange<'_>,
         is_certain: bool,
     ) -> Result<Option<&ResourceState>> {
-        let Some(restoration) = self.restoration else { return Ok(None) };
+        let Some(rollback_resources) = self.rollback_resources else { return Ok(None) };
 
         // A resource without data can be created anew instead.
         let refusal = |error: Error| {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
 
-        let earlier = restoration.earlier(address, self.record);
+        let earlier = rollback_resources.earlier(address, self.record);
         let Some(earlier) = earlier else {
             // The logical id may still have the resource of the earlier deploy. Then nothing returns, but that must not be replaced.
             if let Some(current) = self.record.view(address)
-                && restoration.has(address, current)
+                && rollback_resources.has(address, current)
                 && is_certain
                 && let RequiredChange::Replace { because } =
                     (PropertyChange { before: current.properties(), ..change }).required()
@@ -485,7 +491,7 @@ impl Planner<'_> {
     }
 
     /// Plans the step in which an earlier resource takes the place of the one that a logical id has now, if it has any.
-    fn restoring_step(
+    fn rollback_step(
         &self,
         address: &ResourceAddress,
         resource: &Resource,

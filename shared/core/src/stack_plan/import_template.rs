@@ -21,22 +21,22 @@ use crate::value::{MASK, Node, Piece, Secret};
 /// into another account or region, or a text that only looks like a reference.
 ///
 /// Old records do not tell a mask from asterisks that the app has written, so these count as its own if the `app` has any.
-pub fn properties_with_stand_ins(state: &ResourceState, app: &Value) -> Vec<String> {
+pub fn properties_with_placeholders(state: &ResourceState, app: &Value) -> Vec<String> {
     let Node::Map(properties) = state.lifted() else { return Vec::new() };
 
     let mut names = Vec::new();
     for (name, value) in properties {
-        if has_stand_in(&value, app) {
+        if has_placeholder(&value, app) {
             names.push(name);
         }
     }
     names
 }
 
-fn has_stand_in(node: &Node, app: &Value) -> bool {
+fn has_placeholder(node: &Node, app: &Value) -> bool {
     match node {
-        Node::Map(members) => members.values().any(|member| has_stand_in(member, app)),
-        Node::List(items) => items.iter().any(|item| has_stand_in(item, app)),
+        Node::Map(members) => members.values().any(|member| has_placeholder(member, app)),
+        Node::List(items) => items.iter().any(|item| has_placeholder(item, app)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
             Piece::Plain(plain) => {
                 plain.contains(HEAD) || plain.contains(MASK) && !strings(app).any(|own| own.contains(MASK))
@@ -57,7 +57,7 @@ pub(crate) fn before_update(
 ) -> Result<LiveProperties, String> {
     let model = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings);
     let mut found = model.properties();
-    check_is_true(state, &found, &properties_with_stand_ins(state, &Value::Null))?;
+    check_is_true(state, &found, &properties_with_placeholders(state, &Value::Null))?;
 
     let is_same = |name: &str, one: &Value| {
         ValueType::from_schema(schema).member(name).is_same(&one[name], &desired[name])
@@ -115,7 +115,7 @@ pub(crate) fn before_delete(
     live: &Value,
 ) -> Result<Value, String> {
     let mut found = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings).properties();
-    let mut stand_ins = properties_with_stand_ins(state, &Value::Null);
+    let mut placeholders = properties_with_placeholders(state, &Value::Null);
 
     // An import resolves references, and a secret may be gone by now. A handler sets no password that it does not get.
     for path in &schema.write_only {
@@ -125,14 +125,18 @@ pub(crate) fn before_delete(
             path.remove(&mut found.properties);
         }
     }
-    stand_ins.retain(|name| has_hidden_text(&found.properties[name]));
+    placeholders.retain(|name| has_hidden_text(&found.properties[name]));
 
-    check_is_true(state, &found, &stand_ins)?;
+    check_is_true(state, &found, &placeholders)?;
     Ok(found.properties)
 }
 
-fn check_is_true(state: &ResourceState, found: &LiveProperties, stand_ins: &[String]) -> Result<(), String> {
-    if let Some(name) = stand_ins.first() {
+fn check_is_true(
+    state: &ResourceState,
+    found: &LiveProperties,
+    placeholders: &[String],
+) -> Result<(), String> {
+    if let Some(name) = placeholders.first() {
         return Err(format!("the resource's {name} contains a secret that a template cannot refer to"));
     }
     match found.withheld.first() {
@@ -222,7 +226,7 @@ mod tests {
             JOB,
             &json!({ "Description": "*** urgent ***", "Role": "{{resolve:secretsmanager:role}}" }),
         );
-        assert_eq!(properties_with_stand_ins(&job, job.properties()), [""; 0]);
-        assert_eq!(properties_with_stand_ins(&job, &Value::Null), ["Description"]);
+        assert_eq!(properties_with_placeholders(&job, job.properties()), [""; 0]);
+        assert_eq!(properties_with_placeholders(&job, &Value::Null), ["Description"]);
     }
 }

@@ -29,9 +29,9 @@ pub mod view;
 use std::collections::BTreeMap;
 
 pub(crate) use adoption::resource_import::{adopt_existing, check_id_of_policy, no_identifier};
-pub use adoption::stack::{adopt, check_adoption, warn_of_remaining_resources};
+pub use adoption::stack::{adopt, check_adoption, warn_of_unadopted_resources};
 pub use build::{build, is_wanted};
-pub(crate) use build::{build_restoring, differs_on_record, is_wanted_in};
+pub(crate) use build::{build_for_rollback, differs_on_record, is_wanted_in};
 pub(crate) use changes::diff::{changes_shared_list, kept_by_aws, shared_lists, take_spelling};
 pub use changes::diff::{
     comparable, complete_patch, depends_on_model, keep_items_of_others, patch, updatable,
@@ -246,8 +246,8 @@ pub struct Plan {
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
     pub retired: RetiredExports,
-    /// The resources that the stack has retained, and that steps take back instead of creating them.
-    pub taken_back: rollback::retained::RetainedResources,
+    /// The resources that the stack has retained, and that steps reuse instead of creating them.
+    pub reused: rollback::retained::RetainedResources,
     pub spared_leftovers: removal::leftovers::SparedLeftovers,
     pub coordination: Coordination,
     pub warnings: Vec<String>,
@@ -274,7 +274,7 @@ impl Plan {
             moved_resources: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),
-            taken_back: BTreeMap::new(),
+            reused: BTreeMap::new(),
             spared_leftovers: removal::leftovers::SparedLeftovers::default(),
             coordination: Coordination::default(),
             warnings: Vec::new(),

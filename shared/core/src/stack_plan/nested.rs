@@ -121,7 +121,7 @@ impl Planner<'_> {
 /// before all of these, and what the nested stack was built on is deleted after all of them.
 ///
 /// With `replaced`, the resources that were replaced have their places too. The dependencies of an earlier template may be the
-/// other way round, and then there are circles.
+/// other way round, and then there are cycles.
 pub(super) fn before_delete(
     record: &Record,
     gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,

@@ -16,7 +16,7 @@ use crate::resource_types::facts;
 /// that are not among the ids are ignored.
 ///
 /// # Errors
-/// Returns `CircularDependency` with the circle.
+/// Returns `CircularDependency` with the cycle.
 pub(crate) fn dependencies_first<Id: Clone + Eq + Hash + Borrow<str>>(
     needs: &IndexMap<Id, Vec<Id>>,
 ) -> Result<Vec<Id>> {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_named() {
+    fn a_cycle_is_named() {
         let error = dependencies_first(&needs(&[("X", &["A"]), ("A", &["B"]), ("B", &["A"])])).unwrap_err();
         assert_eq!(error.code(), Code::CircularDependency);
         assert!(error.message().ends_with("A → B → A"), "{error}");

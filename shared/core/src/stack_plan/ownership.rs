@@ -14,8 +14,8 @@ use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
 use crate::services::MARK;
 use crate::stack_plan;
-pub use crate::state::Remnant;
 use crate::state::ResourceState;
+pub use crate::state::Taint;
 use crate::template::DeletionPolicy;
 
 /// The number of digits in the id of an AWS account.
@@ -36,30 +36,30 @@ pub enum Ownership {
     Foreign(String),
 }
 
-impl Remnant {
-    /// Tells whether a pending delete is a remnant, which is a resource that a failed create may have left in AWS.
+impl Taint {
+    /// Tells whether a pending delete is tainted, which means a resource that a failed create may have left in AWS.
     /// Returns `None` for any other pending delete, such as the old resource of a replacement.
     pub fn from_state(state: &ResourceState) -> Option<Self> {
         let recorded = &state.own().remnant;
-        if let Some(remnant) = recorded.get() {
-            return Some(*remnant);
+        if let Some(taint) = recorded.get() {
+            return Some(*taint);
         }
 
         // A value that this version cannot read proves nothing.
         let is_unreadable = !recorded.is_absent();
-        if is_unreadable || is_legacy_remnant(state) { Some(Self::Unproven) } else { None }
+        if is_unreadable || has_legacy_taint(state) { Some(Self::Unproven) } else { None }
     }
 
-    /// Records that a resource is a remnant. The app has never used it, so it is deleted whatever its `DeletionPolicy` says.
+    /// Records that a resource is tainted. The app has never used it, so it is deleted whatever its `DeletionPolicy` says.
     pub fn note(self, state: &mut ResourceState) {
         state.change_own(|own| own.remnant.set(Some(self)));
         state.set_deletion_policy(Some(DeletionPolicy::Delete));
     }
 }
 
-/// Recognizes a remnant that an earlier version of cdkd has recorded. Those versions had no field for it, but stored it without
+/// Recognizes a tainted resource that an earlier version of cdkd has recorded. Those versions had no field for it, but stored it without
 /// attributes.
-fn is_legacy_remnant(state: &ResourceState) -> bool {
+fn has_legacy_taint(state: &ResourceState) -> bool {
     let type_name = state.type_name();
     if !state.is_by_cloud_control() || schema::is_expanded(type_name) {
         return false;
@@ -152,7 +152,7 @@ pub(crate) fn can_be_marked(schema: &TypeSchema, properties: &Value) -> bool {
 pub(crate) fn by_marks(
     schema: &TypeSchema,
     state: &ResourceState,
-    remnant: Option<Remnant>,
+    taint: Option<Taint>,
     live: &Value,
     stack: &StackName,
 ) -> Option<Ownership> {
@@ -163,7 +163,7 @@ pub(crate) fn by_marks(
     }
 
     // After a failed create or delete, another resource may have the identifier. The name of a stack is then no proof.
-    let needs_token = remnant.is_some() || state.is_doubtful();
+    let needs_token = taint.is_some() || state.is_doubtful();
 
     if let Some(owner) = stack_plan::tag(schema, live, "cdkd:stack") {
         let is_this_stack = owner == stack.as_str();
@@ -223,12 +223,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p2_a_remnant_that_was_noted_without_a_proof_needs_its_mark() {
+    fn p2_a_tainted_resource_that_was_noted_without_a_proof_needs_its_mark() {
         let mut state = ResourceState::from_value(&json!({
         "physicalId": "orders", "resourceType": "AWS::DynamoDB::Table", "properties": {"TableName": "orders"},
         "provisionedBy": "cc-api", "metadata": {"cdkd": {"generation": 0, "token": "t"}},
     })).unwrap();
-        assert_eq!(Remnant::from_state(&state), Some(Remnant::Unproven));
+        assert_eq!(Taint::from_state(&state), Some(Taint::Unproven));
         let schema = schema::lookup(state.resource_type()).unwrap();
         let owner = |key: &str, value: &str| {
             by_marks(
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!([owner(MARK, "t"), owner("team", "a")], [Some(Ownership::Own), None]);
         assert!(matches!(owner("cdkd:stack", "Other"), Some(Ownership::Foreign(_))));
         state.set_attributes(state.properties().as_object().cloned().unwrap());
-        assert_eq!(Remnant::from_state(&state), None, "a resource that was replaced");
+        assert_eq!(Taint::from_state(&state), None, "a resource that was replaced");
     }
 
     #[test]

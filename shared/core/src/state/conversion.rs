@@ -114,10 +114,10 @@ fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-fn obstacle(place: &str, field: &str, Problem { reason, hint }: Problem) -> Error {
+fn obstacle(location: &str, field: &str, Problem { reason, hint }: Problem) -> Error {
     Error::new(
         Code::CannotAdopt,
-        format!("{place} cannot be adopted: the separate tool `cdkd` (npm), which deployed it, {reason}"),
+        format!("{location} cannot be adopted: the separate tool `cdkd` (npm), which deployed it, {reason}"),
     )
     .hint(hint)
     .detail("field", field)
@@ -125,11 +125,11 @@ fn obstacle(place: &str, field: &str, Problem { reason, hint }: Problem) -> Erro
 
 fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     let mut found = Vec::new();
-    let mut inspect = |place: &str, object: &Value, table: &[(&str, Problem)]| {
+    let mut inspect = |location: &str, object: &Value, table: &[(&str, Problem)]| {
         let is_set =
             |field: &str| ![json!(null), json!(false), json!([]), json!({})].contains(&object[field]);
         let set = table.iter().filter(|(field, _)| is_set(field));
-        found.extend(set.map(|(field, problem)| obstacle(place, field, *problem)));
+        found.extend(set.map(|(field, problem)| obstacle(location, field, *problem)));
     };
     inspect(&key.to_string(), document, &OF_STACKS);
     for (logical_id, state) in fields(&document["resources"]) {
@@ -142,8 +142,8 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     };
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
         if fields(references).any(is_from_elsewhere) {
-            let place = format!("the output `{output}` of {key}");
-            found.push(obstacle(&place, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
+            let location = format!("the output `{output}` of {key}");
+            found.push(obstacle(&location, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
         }
     }
     found

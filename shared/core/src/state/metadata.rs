@@ -84,7 +84,7 @@ pub(crate) struct OwnMetadata {
     /// The properties that a rollback could not take back, because AWS keeps their values.
     pub residue: List<String>,
     /// `proven` or `unproven`, in a pending delete that a failed create or a rollback has left.
-    pub remnant: Field<Remnant>,
+    pub remnant: Field<Taint>,
     /// The digest of what a version or an API deployment has captured, or `withLeftovers` if the clean-up
     /// deletes some of that. It shows that a run has changed a source and has ended before the next snapshot.
     /// It is `imported` if an imported source did not have the app's properties yet, and `withOldSecret` after a drift
@@ -151,7 +151,7 @@ pub(crate) struct Attempted {
 /// What a failed create or a rollback has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Remnant {
+pub enum Taint {
     Proven,
     /// Only its mark can prove that the create has made it.
     Unproven,

@@ -28,7 +28,7 @@ mod unanswered;
 
 pub use change::Change;
 pub use field::Object;
-pub use metadata::Remnant;
+pub use metadata::Taint;
 pub use moves::{Arrival, ResourceLocation};
 pub use origin::Origin;
 pub use policy::DeletionPolicy;

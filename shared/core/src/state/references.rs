@@ -386,7 +386,7 @@ impl Record {
     }
 
     /// Returns the names that no other stack in the region may export: the exports, those being withdrawn,
-    /// because a refused run takes them back, and the claims. A record below version 9 owns only its claims.
+    /// because a refused run republishes them, and the claims. A record below version 9 owns only its claims.
     pub fn reserved_names(&self) -> Vec<ExportName> {
         if !self.says_exports() {
             return self.claimed_names();

@@ -118,7 +118,7 @@ impl ResourceState {
         });
     }
 
-    /// Takes back what the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
+    /// Rolls back what the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
     ///
     /// Returns `None` if the run has respelled nothing, or if the resource is not as before in some other way.
     pub(crate) fn with_forms_of(&self, earlier: &Self, nonce: &str) -> Option<Self> {
@@ -136,7 +136,7 @@ impl ResourceState {
         (state.properties() == earlier.properties()).then_some(state)
     }
 
-    /// Takes back what the run with this nonce has [respelled](Self::respell), wherever `earlier` has the plain text.
+    /// Rolls back what the run with this nonce has [respelled](Self::respell), wherever `earlier` has the plain text.
     ///
     /// Returns `None` if there is no such place.
     pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {

@@ -246,8 +246,8 @@ impl ResourceState {
         self.own().attempted.get()?.call.as_str()
     }
 
-    /// Returns the nonce of the last run that could not undo what a failed update may have changed.
-    pub fn failed_undo(&self) -> Option<&str> {
+    /// Returns the nonce of the last run that could not roll back what a failed update may have changed.
+    pub fn failed_rollback(&self) -> Option<&str> {
         self.own().attempted.get()?.undo.as_str()
     }
 
@@ -354,7 +354,7 @@ impl ResourceState {
             self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
         let changed = changed(self.type_name(), before, desired);
         if changed.is_empty() && self.failed_call().is_some() {
-            // The call was only to undo the earlier one.
+            // The call was only to roll back the earlier one.
             return;
         }
         all.extend(changed.into_iter().filter(|name| !does_harm_again(&schema, name)).map(|name| {
@@ -379,14 +379,14 @@ impl ResourceState {
         });
     }
 
-    /// Takes over from the state before an undo what an unanswered update may still set. The next deploy then sends the undo again.
-    pub(crate) fn keep_unanswered_update(&mut self, before_undo: &ResourceState) {
-        let Some(attempted) = before_undo.own().attempted.get() else { return };
+    /// Takes over from the state before a rollback what an unanswered update may still set. The next deploy then sends the rollback again.
+    pub(crate) fn keep_unanswered_update(&mut self, before_rollback: &ResourceState) {
+        let Some(attempted) = before_rollback.own().attempted.get() else { return };
         if attempted.unanswered.is_absent() {
             return;
         }
 
-        // Without a call, the update no longer counts as one that has to be undone in this run.
+        // Without a call, the update no longer counts as one that has to be rolled back in this run.
         let kept = Attempted { properties: attempted.properties.clone(), ..Attempted::default() };
         self.change_own(|own| own.attempted.set(Some(kept)));
     }
@@ -402,8 +402,8 @@ impl ResourceState {
         Some(state)
     }
 
-    /// Notes that the run with this nonce could not undo what a failed update may have changed.
-    pub fn note_failed_undo(&mut self, nonce: &str) {
+    /// Notes that the run with this nonce could not roll back what a failed update may have changed.
+    pub fn note_failed_rollback(&mut self, nonce: &str) {
         self.change_own(|own| {
             if let Some(attempted) = own.attempted.get_mut() {
                 attempted.undo.set(Some(nonce.to_owned()));

@@ -120,7 +120,7 @@ proptest! {
 
         let mut state = record.resource("Q").unwrap();
         state.set_rank(3);
-        state.note_failed_undo("later");
+        state.note_failed_rollback("later");
         state.set_stale(&"i".into());
         record.put_resource(&"Q".into(), state);
         record.set_deploy(&Deploy { deployed: false, unknown: super::Object::default(), ..record.deploy().unwrap() });

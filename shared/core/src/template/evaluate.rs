@@ -21,17 +21,17 @@ use crate::value::{Node, Text};
 /// # Errors
 /// Returns [`Code::InvalidIntrinsic`], [`Code::UnresolvedReference`], [`Code::UnsupportedIntrinsic`] or an
 /// error of [`super::Resources::attribute`], each with its place.
-pub fn evaluate(expression: &Value, scope: &Scope<'_>, place: &TemplateLocation) -> Result<Node> {
-    eval(expression, scope, &Path::Root(place))
+pub fn evaluate(expression: &Value, scope: &Scope<'_>, location: &TemplateLocation) -> Result<Node> {
+    eval(expression, scope, &Path::Root(location))
 }
 
 /// Evaluates all properties of a resource to a [`Node::Map`].
 pub fn properties(logical_id: &LogicalId, resource: &Resource, scope: &Scope<'_>) -> Result<Node> {
-    let place = scope.template.properties_place(logical_id);
+    let location = scope.template.properties_location(logical_id);
     match &resource.properties {
         // A resource whose only property is called `Ref` is not a function call.
-        Value::Object(map) => eval_map(map, scope, &Path::Root(&place)),
-        other => eval(other, scope, &Path::Root(&place)),
+        Value::Object(map) => eval_map(map, scope, &Path::Root(&location)),
+        other => eval(other, scope, &Path::Root(&location)),
     }
 }
 
@@ -150,7 +150,7 @@ pub(super) fn append_text(
 pub(super) fn expect_text(node: &Node, at: &Path<'_>) -> Result<Text> {
     node.scalar_text().ok_or_else(|| {
         let message = format!("a string is required here, not {}", kind(node));
-        Error::new(Code::InvalidIntrinsic, message).place(&at.place())
+        Error::new(Code::InvalidIntrinsic, message).location(&at.location())
     })
 }
 
@@ -242,9 +242,9 @@ mod tests {
         assert_eq!(of("A").unwrap().stored().unwrap(), json!({"Ref": "eu-west-1"}));
         assert_eq!(of("C").unwrap(), Node::Map(IndexMap::new()));
         let error = of("B").unwrap_err();
-        let place = error.where_().unwrap();
-        assert_eq!(place.logical_id.as_deref(), Some("B"));
-        assert_eq!(place.path.join("."), "Resources.B.Properties.Name.Fn::GetAtt");
+        let location = error.where_().unwrap();
+        assert_eq!(location.logical_id.as_deref(), Some("B"));
+        assert_eq!(location.path.join("."), "Resources.B.Properties.Name.Fn::GetAtt");
     }
 
     /// Generates JSON that often contains function calls, both valid and malformed ones.

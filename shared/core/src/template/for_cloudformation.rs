@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_an_adoption_adds_to_a_template_can_be_taken_back() {
+    fn all_that_an_adoption_adds_to_a_template_can_be_rolled_back() {
         let template = json!({
             "Resources": { "C": { "Type": "Custom::Thing" } },
             "Outputs": { "Id": { "Value": { "Ref": "C" } } },

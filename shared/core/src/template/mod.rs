@@ -108,7 +108,7 @@ impl Template {
     }
 
     /// Returns the place of a resource's properties, for errors.
-    fn properties_place(&self, logical_id: &LogicalId) -> TemplateLocation {
+    fn properties_location(&self, logical_id: &LogicalId) -> TemplateLocation {
         let segments = ["Resources", logical_id.as_str(), "Properties"];
         TemplateLocation {
             stack: Some(self.stack.clone()),

@@ -93,6 +93,6 @@ impl<'a> Parent<'a> {
             imports,
             lookups,
         };
-        evaluate(&resource.properties[name], &scope, &template.properties_place(logical_id))
+        evaluate(&resource.properties[name], &scope, &template.properties_location(logical_id))
     }
 }

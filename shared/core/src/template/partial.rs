@@ -80,8 +80,8 @@ pub fn evaluate(expression: &Value, scope: &Scope<'_>) -> Node {
             Node::Map(fields.filter(|(_, value)| *value != Node::NoValue).collect())
         }
         _ => {
-            let place = TemplateLocation::stack(scope.template.stack.as_str());
-            super::evaluate(expression, scope, &place).unwrap_or_else(|_| unknown())
+            let location = TemplateLocation::stack(scope.template.stack.as_str());
+            super::evaluate(expression, scope, &location).unwrap_or_else(|_| unknown())
         }
     }
 }

@@ -83,7 +83,7 @@ impl ValueSources<'static> {
 pub trait MovedAssets {
     /// Refuses a value that still refers to the old location of a redirected asset, where the asset may not
     /// exist. An unknown part of a value is checked when it is known (requirement A28).
-    fn check_references(&self, value: &Node, place: &dyn Fn() -> TemplateLocation) -> Result<()>;
+    fn check_references(&self, value: &Node, location: &dyn Fn() -> TemplateLocation) -> Result<()>;
 
     /// Returns a stored value with the new locations, or `None` if it has no old ones.
     fn repointed(&self, value: &Value) -> Option<Value>;
@@ -302,8 +302,8 @@ impl<'t> StackTree<'t> {
         else {
             let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
-            let place = TemplateLocation::stack(self.stack(&parent)?.key.stack.as_str()).at(logical_id);
-            return Err(Error::new(Code::InvalidTemplate, message).place(&place));
+            let location = TemplateLocation::stack(self.stack(&parent)?.key.stack.as_str()).at(logical_id);
+            return Err(Error::new(Code::InvalidTemplate, message).location(&location));
         };
         let mut bound = bind(template, &ParameterSources { passed, ..ParameterSources::default() })?;
         bound.fill(template, self.root.lookups)?;
@@ -320,8 +320,8 @@ impl<'t> StackTree<'t> {
         else {
             return Ok(None);
         };
-        let place = stack.template.properties_place(&logical_id).down(name);
-        self.scope(&parent, known, |scope| evaluate(expression, scope, &place)).map(Some)
+        let location = stack.template.properties_location(&logical_id).down(name);
+        self.scope(&parent, known, |scope| evaluate(expression, scope, &location)).map(Some)
     }
 
     /// Calls `work` with the scope of the stack at a path.
@@ -355,13 +355,13 @@ impl<'t> StackTree<'t> {
             Error::new(Code::InternalError, format!("{} has no resource `{address}`", self.root.key))
         })?;
         let properties = self.scope(&path, known, |scope| properties(&logical_id, resource, scope))?;
-        let place = || stack.template.properties_place(&logical_id);
+        let location = || stack.template.properties_location(&logical_id);
         // The template itself is not nested too deeply, but the result of evaluated expressions can be.
         if properties.depth() > json::MAX_DEPTH {
             let message = json::too_deep("the value of `Properties`");
-            return Err(Error::new(Code::InvalidTemplate, message).place(&place()));
+            return Err(Error::new(Code::InvalidTemplate, message).location(&location()));
         }
-        self.root.assets.check_references(&properties, &place)?;
+        self.root.assets.check_references(&properties, &location)?;
         Ok(properties)
     }
 
@@ -413,7 +413,7 @@ impl<'t> StackTree<'t> {
     /// resource.
     ///
     /// # Errors
-    /// Returns [`Code::CircularDependency`] if there is a circle.
+    /// Returns [`Code::CircularDependency`] if there is a cycle.
     pub fn dependencies(&self) -> Result<IndexMap<ResourceAddress, Vec<ResourceAddress>>> {
         let mut all: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
         for (path, stack) in &self.stacks {
@@ -482,11 +482,11 @@ impl<'t> StackTree<'t> {
     /// Evaluates the value of an output, which is always text.
     fn output(&self, path: &StackPath, name: &str, value: &Value, known: ValueSources<'_>) -> Result<Node> {
         let stack = self.stack(path)?.key.stack.as_str();
-        let place = TemplateLocation::stack(stack).down("Outputs").down(name).down("Value");
-        let node = self.scope(path, known, |scope| evaluate(value, scope, &place))?;
+        let location = TemplateLocation::stack(stack).down("Outputs").down(name).down("Value");
+        let node = self.scope(path, known, |scope| evaluate(value, scope, &location))?;
         node.scalar_text().map(Node::Text).ok_or_else(|| {
             let message = format!("the value of output `{name}` must be a string");
-            Error::new(Code::InvalidTemplate, message).place(&place)
+            Error::new(Code::InvalidTemplate, message).location(&location)
         })
     }
 }
@@ -510,7 +510,7 @@ fn missing_template(key: &RecordKey, logical_id: &LogicalId) -> Error {
     .hint(
         "build the URL only from parameters, mappings and imports, or use the class `NestedStack` of the \
          CDK")
-    .place(&TemplateLocation::stack(key.stack.as_str()).at(logical_id))
+    .location(&TemplateLocation::stack(key.stack.as_str()).at(logical_id))
 }
 
 /// The resources of one stack of the tree, by their logical ids.

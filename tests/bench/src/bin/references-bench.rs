@@ -60,9 +60,9 @@ impl Bench {
             }
             "forget" => self.forget().await,
             "gets" => records::get(&self.invocation, 0..self.count).await,
-            "lists" => self.invocation.estate.list().await.map(drop).map_err(|error| told(&error)),
+            "lists" => self.invocation.catalog.list().await.map(drop).map_err(|error| told(&error)),
             "bare" => {
-                self.invocation.estate.list().await.map_err(|error| told(&error))?;
+                self.invocation.catalog.list().await.map_err(|error| told(&error))?;
                 records::parse(&self.invocation, 0..self.count).await
             }
             "import" => self.import().await,
@@ -76,9 +76,9 @@ impl Bench {
     async fn forget(&self) -> Result<(), StartupError> {
         let prefix = &self.invocation.settings.prefix;
         let region = REGION.parse().map_err(|error| told(&error))?;
-        for place in [index::place(prefix, &region), extract::place(prefix, &region)] {
+        for object_key in [index::object_key(prefix, &region), extract::object_key(prefix, &region)] {
             let purged =
-                self.invocation.aws.store.purge(&self.invocation.settings.state_bucket, &place, false);
+                self.invocation.aws.store.purge(&self.invocation.settings.state_bucket, &object_key, false);
             purged.await.map_err(|error| told(&error))?;
         }
         Ok(())
@@ -116,8 +116,8 @@ impl Bench {
     /// Invokes `rebuild-index` with a batch of events.
     async fn follow(&self) -> Result<(), StartupError> {
         let messages = (0..EVENTS).map(|number| {
-            let place = key(number % self.count)?.state(&self.invocation.settings.prefix);
-            let event = json!({"detail-type": "Object Created", "detail": {"object": {"key": place}}});
+            let object_key = key(number % self.count)?.state(&self.invocation.settings.prefix);
+            let event = json!({"detail-type": "Object Created", "detail": {"object": {"key": object_key}}});
             Ok(json!({"messageId": number.to_string(), "body": event.to_string()}))
         });
         let messages = messages.collect::<Result<Vec<_>, StartupError>>()?;

@@ -76,8 +76,8 @@ fn refer(number: usize, record: &mut Value) {
 /// Deletes what earlier searches have found clean.
 async fn forget(invocation: &Invocation) -> Result<(), StartupError> {
     let region = REGION.parse().map_err(|error| told(&error))?;
-    let place = clean::place(&invocation.settings.prefix, &region);
-    let purged = invocation.aws.store.purge(&invocation.settings.state_bucket, &place, false).await;
+    let object_key = clean::object_key(&invocation.settings.prefix, &region);
+    let purged = invocation.aws.store.purge(&invocation.settings.state_bucket, &object_key, false).await;
     purged.map_err(|error| told(&error))
 }
 

@@ -112,7 +112,7 @@ fn e44_the_old_resource_stays_for_a_consumer_that_fails_or_cannot_follow() {
 }
 
 #[test]
-fn e45_a_revision_does_not_undo_a_newer_deploy() {
+fn e45_a_revision_does_not_roll_back_a_newer_deploy() {
     let world = world();
     world.deploy(queue("Late", "late-one"));
     let user = |value: &str| {

@@ -48,21 +48,21 @@ fn an_export_that_its_earlier_owner_gives_up_stays_in_the_index() {
     let aws = LocalAws::start(&Options::default()).unwrap();
     let api = aws.api();
     let bucket = aws.state_bucket();
-    let place = |stack: &str| format!("cdkd/{stack}/us-east-1/state.json");
+    let object_key = |stack: &str| format!("cdkd/{stack}/us-east-1/state.json");
     let known = |stack: &str| {
         let references = api.get_object(bucket, REFERENCES).unwrap().unwrap_or_default();
         String::from_utf8_lossy(&references).contains(stack)
     };
     let exports = |stack: &str| {
-        api.put_object(bucket, &place(stack), &record(stack, "vpc", stack)).unwrap();
+        api.put_object(bucket, &object_key(stack), &record(stack, "vpc", stack)).unwrap();
         until(&aws, stack, |index| index["exports"]["vpc"]["value"] == stack && known(stack));
     };
     exports("Later");
     exports("Earlier");
-    api.put_object(bucket, &place("Earlier"), &record("Earlier", "other", "x")).unwrap();
+    api.put_object(bucket, &object_key("Earlier"), &record("Earlier", "other", "x")).unwrap();
     until(&aws, "the name is given up", |index| index["exports"]["vpc"]["value"] == "Later");
     exports("Destroyed");
-    api.delete_object(bucket, &place("Destroyed")).unwrap();
+    api.delete_object(bucket, &object_key("Destroyed")).unwrap();
     until(&aws, "the record is gone", |index| index["exports"]["vpc"]["value"] == "Later");
 }
 
@@ -72,12 +72,12 @@ fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
     let api = aws.api();
     let bucket = aws.state_bucket();
     api.json(Json::Events, "RemoveTargets", &json!({"Rule": "cdkd-index", "Ids": ["queue"]})).unwrap();
-    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();
+    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&object_key(stack)])).unwrap();
     for stack in ["Later", "Earlier"] {
-        api.put_object(bucket, &place(stack), &record(stack, "vpc", stack)).unwrap();
+        api.put_object(bucket, &object_key(stack), &record(stack, "vpc", stack)).unwrap();
         send(stack);
     }
-    api.put_object(bucket, &place("Earlier"), &record("Earlier", "other", "x")).unwrap();
+    api.put_object(bucket, &object_key("Earlier"), &record("Earlier", "other", "x")).unwrap();
     aws.fault_proxy().rule(FaultRule::on("s3", "PutObject").resource("*/exports.json").nth(2).answer(
         403,
         "AccessDenied",
@@ -94,16 +94,16 @@ fn a_stale_entry_is_corrected_by_the_first_batch_that_reads_its_record() {
     let api = aws.api();
     let bucket = aws.state_bucket();
     api.json(Json::Events, "RemoveTargets", &json!({"Rule": "cdkd-index", "Ids": ["queue"]})).unwrap();
-    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();
+    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&object_key(stack)])).unwrap();
     for stack in ["Changed", "Gone", "Other"] {
-        api.put_object(bucket, &place(stack), &record(stack, stack, "x")).unwrap();
+        api.put_object(bucket, &object_key(stack), &record(stack, stack, "x")).unwrap();
         send(stack);
     }
 
     // A slow writer puts back what it had read before two records changed.
     let stale = api.get_object(bucket, REFERENCES).unwrap().unwrap();
-    api.put_object(bucket, &place("Changed"), &record("Changed", "renamed", "x")).unwrap();
-    api.delete_object(bucket, &place("Gone")).unwrap();
+    api.put_object(bucket, &object_key("Changed"), &record("Changed", "renamed", "x")).unwrap();
+    api.delete_object(bucket, &object_key("Gone")).unwrap();
     send("Changed");
     send("Gone");
     api.put_object(bucket, REFERENCES, &stale).unwrap();
@@ -129,21 +129,21 @@ fn f4_the_index_follows_the_records() {
     let aws = LocalAws::start(&Options::default()).unwrap();
     let api = aws.api();
     let bucket = aws.state_bucket();
-    let place = |stack: &str| format!("cdkd/{stack}/us-east-1/state.json");
+    let object_key = |stack: &str| format!("cdkd/{stack}/us-east-1/state.json");
 
-    api.put_object(bucket, &place("Other"), &record("Other", "vpc", "vpc-1")).unwrap();
+    api.put_object(bucket, &object_key("Other"), &record("Other", "vpc", "vpc-1")).unwrap();
     until(&aws, "a new record", |index| index["exports"]["vpc"]["value"] == "vpc-1");
     assert_eq!(index(&aws).unwrap()["exports"]["vpc"]["producerStack"], "Other");
 
-    api.put_object(bucket, &place("Parent~Child"), &record("Parent~Child", "child", "c")).unwrap();
-    api.put_object(bucket, &place("Other"), &record("Other", "network", "vpc-2")).unwrap();
+    api.put_object(bucket, &object_key("Parent~Child"), &record("Parent~Child", "child", "c")).unwrap();
+    api.put_object(bucket, &object_key("Other"), &record("Other", "network", "vpc-2")).unwrap();
     until(&aws, "a changed record and a nested one", |index| {
         index["exports"]["network"]["value"] == "vpc-2"
             && index["exports"].get("vpc").is_none()
             && index["exports"]["child"]["producerStack"] == "Parent~Child"
     });
 
-    api.delete_object(bucket, &place("Other")).unwrap();
+    api.delete_object(bucket, &object_key("Other")).unwrap();
     until(&aws, "a record that is gone", |index| index["exports"].get("network").is_none());
 
     // An index that is lost or corrupt can be made again on request, with the same content.
@@ -171,7 +171,7 @@ fn f4_the_index_follows_the_records() {
     assert!(nothing.to_string().contains("InvalidInput"), "{nothing}");
 }
 
-fn place(stack: &str) -> String {
+fn object_key(stack: &str) -> String {
     format!("cdkd/{stack}/us-east-1/state.json")
 }
 
@@ -200,9 +200,9 @@ fn f4_a_batch_ends_right_whatever_is_in_it() {
     // Without this target, only the test sends batches.
     api.json(Json::Events, "RemoveTargets", &json!({"Rule": "cdkd-index", "Ids": ["queue"]})).unwrap();
     for stack in ["A", "B", "Gone", "Broken"] {
-        api.put_object(bucket, &place(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
+        api.put_object(bucket, &object_key(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
     }
-    let keys = |stacks: &[&str]| -> Vec<String> { stacks.iter().map(|stack| place(stack)).collect() };
+    let keys = |stacks: &[&str]| -> Vec<String> { stacks.iter().map(|stack| object_key(stack)).collect() };
     let send = |keys: &[String]| api.invoke("cdkd-rebuild-index", &batch(keys)).unwrap();
     assert_eq!(send(&keys(&["B", "A", "Gone", "Broken"])), json!({"batchItemFailures": []}));
     let known = |document: &Value, field: &str| -> Vec<String> {
@@ -212,9 +212,9 @@ fn f4_a_batch_ends_right_whatever_is_in_it() {
     };
     assert_eq!(known(&references(&aws), "stacks"), ["A", "B", "Broken", "Gone"]);
 
-    api.put_object(bucket, &place("A"), &record("A", "x-A", "2")).unwrap();
-    api.delete_object(bucket, &place("Gone")).unwrap();
-    api.put_object(bucket, &place("Broken"), b"{").unwrap();
+    api.put_object(bucket, &object_key("A"), &record("A", "x-A", "2")).unwrap();
+    api.delete_object(bucket, &object_key("Gone")).unwrap();
+    api.put_object(bucket, &object_key("Broken"), b"{").unwrap();
     let mut all = keys(&["Gone", "A", "Broken", "A", "B"]);
     all.extend([INDEX.to_owned(), REFERENCES.to_owned(), "cdkd/A/us-east-1/lock.json".to_owned()]);
     assert_eq!(send(&all), json!({"batchItemFailures": [{"itemIdentifier": "2"}]}));
@@ -224,7 +224,7 @@ fn f4_a_batch_ends_right_whatever_is_in_it() {
     assert_eq!(known(&exports, "exports"), ["x-A", "x-B", "x-Broken"]);
     assert_eq!(exports["exports"]["x-A"]["value"], "2");
     assert_eq!(known(&references(&aws), "stacks"), ["A", "B"]);
-    let head = api.object_etag(bucket, &place("A")).unwrap();
+    let head = api.object_etag(bucket, &object_key("A")).unwrap();
     let entry = references(&aws);
     assert_eq!(entry["stacks"]["A"]["etag"], head.unwrap());
     // The same batch again writes nothing.
@@ -234,7 +234,7 @@ fn f4_a_batch_ends_right_whatever_is_in_it() {
 
     // An index of a newer version is not overwritten, but the other document is still updated (requirement E11).
     api.put_object(bucket, INDEX, br#"{"indexVersion":99,"region":"us-east-1","exports":{}}"#).unwrap();
-    api.delete_object(bucket, &place("B")).unwrap();
+    api.delete_object(bucket, &object_key("B")).unwrap();
     assert_eq!(send(&keys(&["B"])), json!({"batchItemFailures": [{"itemIdentifier": "0"}]}));
     assert_eq!(known(&references(&aws), "stacks"), ["A"]);
 }
@@ -249,7 +249,7 @@ fn e10_fifty_writers_at_once_lose_nothing() {
     let bucket = aws.state_bucket();
     let stacks: Vec<String> = (0..WRITERS).map(|number| format!("Writer{number:02}")).collect();
     for stack in &stacks {
-        api.put_object(bucket, &place(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
+        api.put_object(bucket, &object_key(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
     }
     let mut left = stacks.clone();
     let began = Instant::now();
@@ -260,7 +260,7 @@ fn e10_fifty_writers_at_once_lose_nothing() {
                 .iter()
                 .map(|stack| {
                     scope.spawn(move || {
-                        let event = batch([&place(stack)]);
+                        let event = batch([&object_key(stack)]);
                         let answer = api.invoke("cdkd-rebuild-index", &event).unwrap();
                         let failed = !answer["batchItemFailures"].as_array().unwrap().is_empty();
                         failed.then(|| stack.clone())
@@ -317,7 +317,7 @@ fn f4_throttling_loses_no_event() {
         let gate = aws.fault_proxy().hold(mine.nth(1), When::Before);
         std::thread::scope(|scope| {
             // Lambda may refuse this invocation too.
-            let invoke = || api.invoke("cdkd-rebuild-index", &batch([&place("Standing")]));
+            let invoke = || api.invoke("cdkd-rebuild-index", &batch([&object_key("Standing")]));
             let standing = scope.spawn(move || {
                 while invoke().is_err() {
                     sleep(Duration::from_millis(100));
@@ -327,7 +327,7 @@ fn f4_throttling_loses_no_event() {
             for number in 0..RECORDS {
                 let stack = format!("Throttled{number:02}");
                 let body = record(&stack, &format!("x-{stack}"), generation);
-                api.put_object(bucket, &place(&stack), &body).unwrap();
+                api.put_object(bucket, &object_key(&stack), &body).unwrap();
             }
             let began = Instant::now();
             while !enough() {
@@ -370,12 +370,12 @@ fn e10_a_409_on_the_index_is_another_read() {
     aws.change_settings(&json!({"s3_settling": 0})).unwrap();
     api.json(Json::Events, "RemoveTargets", &json!({"Rule": "cdkd-index", "Ids": ["queue"]})).unwrap();
     for stack in ["A", "B"] {
-        api.put_object(bucket, &place(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
+        api.put_object(bucket, &object_key(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
     }
     let writes = || FaultRule::on("s3", "PutObject").resource("*/exports.json");
     let undecided = proxy.rule(writes().nth(1).conditional_conflict());
     let gate = proxy.hold(writes().nth(2), When::Before);
-    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();
+    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&object_key(stack)])).unwrap();
     let handled = json!({"batchItemFailures": []});
     std::thread::scope(|scope| {
         let late = scope.spawn(|| send("A"));

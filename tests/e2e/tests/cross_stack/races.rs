@@ -146,13 +146,14 @@ fn e28_where_both_are_refused_one_that_is_started_again_gets_through() {
     scanned.wait();
     // The consumer has seen that the export is withdrawn. Before it removes its imports from its record, the
     // producer sees them.
-    let undo = FaultRule::on("s3", "DeleteObject").resource(&format!("*/cdkd/{user}/us-east-1/state.json"));
-    let undone = Gate::new(&world, undo, When::Before);
+    let rollback =
+        FaultRule::on("s3", "DeleteObject").resource(&format!("*/cdkd/{user}/us-east-1/state.json"));
+    let rolled_back = Gate::new(&world, rollback, When::Before);
     drop(written);
-    undone.wait();
+    rolled_back.wait();
     drop(scanned);
     assert_eq!(source_run.end().as_deref(), Some("StackHasActiveImportsError"));
-    drop(undone);
+    drop(rolled_back);
     assert_eq!(user_run.end().as_deref(), Some("ProducerBeingDestroyedError"));
     world.check_not_on_record(user);
     let after = world.record(stack);

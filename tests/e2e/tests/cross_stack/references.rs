@@ -13,8 +13,8 @@ use cdkd_e2e::{
 use serde_json::{Value, json};
 
 fn index(world: &World) -> Value {
-    let place = "cdkd/_index/us-east-1/exports.json";
-    let body = world.aws.api().get_object(world.aws.state_bucket(), place).unwrap();
+    let object_key = "cdkd/_index/us-east-1/exports.json";
+    let body = world.aws.api().get_object(world.aws.state_bucket(), object_key).unwrap();
     body.map_or(Value::Null, |body| serde_json::from_slice(&body).unwrap())
 }
 
@@ -206,7 +206,7 @@ fn e18_a_value_that_changes_is_told() {
 #[test]
 fn e19_e6_the_index_is_a_hint() {
     let world = world();
-    let place = "cdkd/_index/us-east-1/exports.json";
+    let object_key = "cdkd/_index/us-east-1/exports.json";
     world.deploy(producer("Hinted", &["hint-x", "hint-y", "hint-z"]));
     let arn = world.record("Hinted")["outputs"]["hint-x"].as_str().unwrap().to_owned();
     let right = format!("Hinted {arn}");
@@ -215,7 +215,7 @@ fn e19_e6_the_index_is_a_hint() {
         let mut index = whole.clone();
         let entry = json!({ "value": "stale", "producerStack": stack, "producerRegion": "us-east-1" });
         index["exports"][name] = entry;
-        plant(&world, place, &index);
+        plant(&world, object_key, &index);
     };
     // The index names a value that the producer no longer has, and then a producer that does not exist.
     planted("hint-x", "Hinted");
@@ -235,10 +235,10 @@ fn e19_e6_the_index_is_a_hint() {
     // An index that is missing or cannot be parsed is made again, with all names.
     for body in [None, Some("{ no index")] {
         match body {
-            None => remove(&world, place),
+            None => remove(&world, object_key),
             Some(body) => {
                 let bucket = world.aws.state_bucket();
-                world.aws.api().put_object(bucket, place, body.as_bytes()).unwrap();
+                world.aws.api().put_object(bucket, object_key, body.as_bytes()).unwrap();
             }
         }
         world.deploy(consumer("HintAnew", &["hint-z"]));
@@ -392,12 +392,12 @@ fn e23_an_alias_that_is_skipped_now_is_withdrawn() {
 #[test]
 fn e21_a_record_that_cannot_be_read_may_hide_a_consumer() {
     let world = world();
-    let place = "cdkd/Unreadable/us-east-1/state.json";
+    let object_key = "cdkd/Unreadable/us-east-1/state.json";
     let exports = ["hidden-x", "hidden-y"];
     world.deploy(producer("Hidden", &exports));
     let api = world.aws.api();
     for body in ["{ no record", r#"{"version":99,"stackName":"Unreadable","region":"us-east-1"}"#] {
-        let _planted = Planted::new(&world, place, body);
+        let _planted = Planted::new(&world, object_key, body);
         let mark = world.mark();
         let cause = destroy_refused(&world, "Hidden", &exports, "StrongReferenceScanIncomplete");
         says(&cause, &["Unreadable (us-east-1)", "Hidden (us-east-1)", "Then run this command again"]);
@@ -405,7 +405,7 @@ fn e21_a_record_that_cannot_be_read_may_hide_a_consumer() {
         let cause = deploy_refused(&world, without, "Hidden", &exports, "StrongReferenceScanIncomplete");
         says(&cause, &["Unreadable (us-east-1)"]);
         assert_eq!(world.mutations(mark), [""; 0], "nothing was touched");
-        assert_eq!(api.get_object(world.aws.state_bucket(), place).unwrap().unwrap(), body.as_bytes());
+        assert_eq!(api.get_object(world.aws.state_bucket(), object_key).unwrap().unwrap(), body.as_bytes());
     }
     // Another tool that has locked a stack may be about to add an import to it.
     let owner = r#"{"owner":"ann@laptop:12","operation":"deploy","expiresAt":4102444800000}"#;
@@ -523,7 +523,7 @@ fn a_rolled_back_producer_exports_again_what_it_withdrew() {
 #[test]
 fn e26_what_a_failed_destroy_withdrew_is_not_served_again_by_a_run_that_fails() {
     let world = world_of_cloud_control();
-    let place = "cdkd/Unreadable/us-east-1/state.json";
+    let object_key = "cdkd/Unreadable/us-east-1/state.json";
     let stack = || {
         Stack::new(
             "Wreck",
@@ -557,10 +557,10 @@ fn e26_what_a_failed_destroy_withdrew_is_not_served_again_by_a_run_that_fails() 
     withdrawn();
     // The export stays withdrawn after a destroy that is refused.
     let bucket = world.aws.state_bucket();
-    world.aws.api().put_object(bucket, place, b"{ no record").unwrap();
+    world.aws.api().put_object(bucket, object_key, b"{ no record").unwrap();
     destroy_refused(&world, "Wreck", &["wreck-x"], "StrongReferenceScanIncomplete");
     withdrawn();
-    remove(&world, place);
+    remove(&world, object_key);
     // It also stays withdrawn after a deploy that is rolled back.
     fault("CREATE", QUEUE);
     let cause = world.try_deploy(stack()).refused("ProvisioningFailed");
@@ -594,8 +594,8 @@ fn e39_the_next_producer_makes_a_broken_index_whole() {
     let world = world();
     let _quiet = world.quiet();
     world.deploy(App::from([producer("WholeA", &["whole-a"]), producer("WholeB", &["whole-b"])]));
-    let place = "cdkd/_index/us-east-1/exports.json";
-    world.aws.api().put_object(world.aws.state_bucket(), place, b"{half").unwrap();
+    let object_key = "cdkd/_index/us-east-1/exports.json";
+    world.aws.api().put_object(world.aws.state_bucket(), object_key, b"{half").unwrap();
     world.deploy(producer("WholeC", &["whole-c"]));
     for name in ["whole-a", "whole-b", "whole-c"] {
         assert!(world.indexed(name).is_some(), "{name}: {}", index(&world));

@@ -118,11 +118,11 @@ fn e21_who_imports_is_told_or_refused_and_never_guessed() {
 
     // Another tool that is at work may be about to add an import, and a broken record may hide one.
     let lock = json!({"owner": "ann@host:1", "timestamp": 1, "expiresAt": 99_999_999_999_999_u64, "operation": "deploy"});
-    let place = "cdkd/Reader/us-east-1/lock.json";
-    aws.api().put_object(aws.state_bucket(), place, lock.to_string().as_bytes()).unwrap();
+    let object_key = "cdkd/Reader/us-east-1/lock.json";
+    aws.api().put_object(aws.state_bucket(), object_key, lock.to_string().as_bytes()).unwrap();
     let (code, cause) = ask(&aws, &json!({"stack": "Web", "region": "us-east-1"})).unwrap_err();
     assert_eq!(code, "StrongReferenceScanIncomplete", "{cause}");
-    aws.api().delete_object(aws.state_bucket(), place).unwrap();
+    aws.api().delete_object(aws.state_bucket(), object_key).unwrap();
     put_text(&aws, "Reader", "{");
     for payload in [json!({"stack": "Web", "region": "us-east-1"}), json!({"action": "graph"})] {
         let (code, cause) = ask(&aws, &payload).unwrap_err();

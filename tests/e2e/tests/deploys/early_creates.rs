@@ -67,13 +67,13 @@ fn p37_only_passive_resources_start_early_and_one_that_fails_is_tried_again() {
 #[test]
 fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
     let world = world_of_cloud_control();
-    for (name, can_be_undone, rollback) in
+    for (name, can_be_rolled_back, rollback) in
         [("Undone", true, true), ("Stuck", false, true), ("Left", true, false)]
     {
         let base = format!("{name}Base");
         let top = format!("{name}Top");
         world.fail(PARAMETER, "CREATE", &format!("last of {name}"));
-        if !can_be_undone {
+        if !can_be_rolled_back {
             world.fail(QUEUE, "DELETE", &top);
         }
         let gate = hold_producer(&world, name);
@@ -91,7 +91,7 @@ fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
         drop(gate);
         let outcome = world.aws.api().wait(&execution).unwrap();
         assert_eq!(outcome.error.as_deref(), Some("ProvisioningFailed"), "{outcome}");
-        if can_be_undone && rollback {
+        if can_be_rolled_back && rollback {
             assert!(
                 ["rolledBack", "notStarted"].iter().all(|word| outcome.to_string().contains(word)),
                 "{outcome}"

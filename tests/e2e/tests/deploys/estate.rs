@@ -40,13 +40,13 @@ fn data(home: &str, queue: &str) -> Stack {
         .map(|account| arn(&format!("iam::{account}:role/cdk-hnb659fds-cfn-exec-role-{account}-us-east-1")));
     let trust = json!({ "Statement": [{ "Effect": "Allow", "Principal": { "AWS": readers }, "Action": "sts:AssumeRole" }] });
     let stack = arn(&format!("cloudformation:us-east-1:{home}:stack/Data/*"));
-    let rights = json!({ "Statement": [{ "Effect": "Allow", "Action": "cloudformation:DescribeStacks", "Resource": stack }] });
+    let permissions = json!({ "Statement": [{ "Effect": "Allow", "Action": "cloudformation:DescribeStacks", "Resource": stack }] });
     let resources = json!({
         "Q": { "Type": QUEUE, "Properties": { "QueueName": queue, "Tags": [{ "Key": "net", "Value": import("estate-net") }] } },
         "PublishGetStackOutputRole": { "Type": "AWS::IAM::Role", "Properties": {
             "RoleName": "DataPublishGetStackOutputRole1", "AssumeRolePolicyDocument": trust } },
         "PublishGetStackOutputPolicy": { "Type": "AWS::IAM::Policy", "Properties": {
-            "PolicyName": "read", "Roles": [{ "Ref": "PublishGetStackOutputRole" }], "PolicyDocument": rights } },
+            "PolicyName": "read", "Roles": [{ "Ref": "PublishGetStackOutputRole" }], "PolicyDocument": permissions } },
     });
     let outputs = json!({ "PublishOutputQArn": { "Value": { "Fn::GetAtt": ["Q", "Arn"] } } });
     Stack::new("Data", &json!({ "Resources": resources, "Outputs": outputs }))

@@ -266,9 +266,9 @@ fn a_failed_deploy_is_shown_until_one_succeeds() {
     // A write of the record that is no deploy, such as that of a search for secrets, changes nothing.
     let api = world.aws.api();
     let bucket = world.aws.state_bucket();
-    let place = "cdkd/Shown/us-east-1/state.json";
+    let object_key = "cdkd/Shown/us-east-1/state.json";
     std::thread::sleep(std::time::Duration::from_secs(1));
-    api.put_object(bucket, place, &api.get_object(bucket, place).unwrap().unwrap()).unwrap();
+    api.put_object(bucket, object_key, &api.get_object(bucket, object_key).unwrap().unwrap()).unwrap();
     assert!(has_failed());
     world.deploy(app("two"));
     assert!(!has_failed());

@@ -92,7 +92,7 @@ fn signal(mut child: Child, signal: &str) {
 }
 
 #[test]
-fn a_silent_handler_is_given_up_and_the_printed_rollback_undoes_the_rest() {
+fn a_silent_handler_is_given_up_and_the_printed_rollback_rolls_back_the_rest() {
     let world = world();
     let api = world.aws.api();
     let handler = crashing_handler(&world, "cancel-silent");
@@ -113,7 +113,7 @@ fn a_silent_handler_is_given_up_and_the_printed_rollback_undoes_the_rest() {
     run(api, &command_in(&said, "cdkdctl rollback")).shows("SilentApi us-east-1: deployed");
     assert_eq!(live(&world, "Silent"), ["good", "good"]);
 
-    // Late work may have overwritten the undo, also if no answer says so.
+    // Late work may have overwritten the rollback, also if no answer says so.
     handler.take();
     let good = folder(&world, "silent-good", &release("Silent", &handler, "good"));
     run(api, &["plan", text(&good)]).shows("~ Seed");

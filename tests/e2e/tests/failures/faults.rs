@@ -339,8 +339,8 @@ const WRITES: [(&str, &str); 3] = [
     ("record", "*/{}/us-east-1/state.json"),
 ];
 
-fn put(stack: &str, place: &str) -> RuleBuilder {
-    FaultRule::on("s3", "PutObject").resource(&place.replace("{}", stack))
+fn put(stack: &str, object_key: &str) -> RuleBuilder {
+    FaultRule::on("s3", "PutObject").resource(&object_key.replace("{}", stack))
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn l1_a_write_whose_answer_is_lost_is_known_for_ones_own() {
     let world = world();
     let stack = "LostAnswers";
     let lost = |rule: fn(RuleBuilder) -> RuleBuilder| {
-        WRITES.map(|(_, place)| world.rule(rule(put(stack, place)).drop_after()))
+        WRITES.map(|(_, object_key)| world.rule(rule(put(stack, object_key)).drop_after()))
     };
     let rules = lost(|writes| writes.nth(1));
     one_queue(&world, stack);
@@ -368,8 +368,8 @@ fn l1_a_delete_whose_answer_is_lost_has_taken_place() {
     let world = world();
     let stack = "LostDeletes";
     one_queue(&world, stack);
-    let rules = [WRITES[0], WRITES[2]].map(|(_, place)| {
-        let delete = FaultRule::on("s3", "DeleteObject").resource(&place.replace("{}", stack));
+    let rules = [WRITES[0], WRITES[2]].map(|(_, object_key)| {
+        let delete = FaultRule::on("s3", "DeleteObject").resource(&object_key.replace("{}", stack));
         world.rule(delete.nth(1).drop_after())
     });
     world.destroy(stack);
@@ -395,11 +395,12 @@ fn l1_every_journal_write_may_lose_its_answer() {
 fn l2_a_409_is_a_retry_for_every_document() {
     let world = world();
     let stack = "Conflicts";
-    let rules = WRITES.map(|(_, place)| world.rule(put(stack, place).nth(1).times(2).conditional_conflict()));
+    let rules = WRITES
+        .map(|(_, object_key)| world.rule(put(stack, object_key).nth(1).times(2).conditional_conflict()));
     one_queue(&world, stack);
     assert_eq!(rules.each_ref().map(ActiveRule::fired), [2; 3]);
-    let rules = [WRITES[0], WRITES[2]].map(|(_, place)| {
-        let delete = FaultRule::on("s3", "DeleteObject").resource(&place.replace("{}", stack));
+    let rules = [WRITES[0], WRITES[2]].map(|(_, object_key)| {
+        let delete = FaultRule::on("s3", "DeleteObject").resource(&object_key.replace("{}", stack));
         world.rule(delete.nth(1).conditional_conflict())
     });
     world.destroy(stack);

@@ -39,7 +39,7 @@ enum Work {
 
 /// How a rule of the fault proxy finds a request of the undisturbed run in another run.
 #[derive(Clone, Debug)]
-enum Place {
+enum RequestPosition {
     /// The nth request whose resource contains the name of the stack: S3, Step Functions.
     Named(u64),
     /// The nth request whose body contains the name of the stack: calls of Cloud Control, batches of deletes.
@@ -54,7 +54,7 @@ enum Place {
 struct Kill {
     /// The number of the request, and how many the run has.
     point: (usize, usize),
-    place: Place,
+    position: RequestPosition,
     when: When,
     /// Whether the execution is also stopped, right after the kill.
     stop: bool,
@@ -63,20 +63,20 @@ struct Kill {
 /// How many requests an undisturbed run has, and those that a rule can find, with their numbers.
 struct Length {
     requests: usize,
-    places: Vec<(usize, Place)>,
-    /// How many requests of the kind [`Place::Named`] the run has at any load.
+    positions: Vec<(usize, RequestPosition)>,
+    /// How many requests of the kind [`RequestPosition::Named`] the run has at any load.
     fewest_named: u64,
-    /// The same for [`Place::Told`].
+    /// The same for [`RequestPosition::Told`].
     fewest_told: u64,
 }
 
 impl Length {
     /// A run with fewer polls and renewals than the undisturbed one does not come to its last places.
-    const fn is_in_every_run(&self, place: &Place) -> bool {
-        match *place {
-            Place::Named(nth) => nth <= self.fewest_named,
-            Place::Told(nth) => nth <= self.fewest_told,
-            Place::Progress(_) => false,
+    const fn is_in_every_run(&self, position: &RequestPosition) -> bool {
+        match *position {
+            RequestPosition::Named(nth) => nth <= self.fewest_named,
+            RequestPosition::Told(nth) => nth <= self.fewest_told,
+            RequestPosition::Progress(_) => false,
         }
     }
 }
@@ -116,9 +116,9 @@ fn a_run_can_die_anywhere() {
     let mut lengths = BTreeMap::new();
     let mut expected = Expected::new();
     for work in [Work::Deploy, Work::Change, Work::Destroy] {
-        let places = scene.watch("calm00", work);
+        let positions = scene.watch("calm00", work);
         expected.insert(work, scene.left("calm00"));
-        lengths.insert(work, places);
+        lengths.insert(work, positions);
     }
     let stories = stories(&lengths);
     let queue = Mutex::new(stories);
@@ -137,7 +137,7 @@ fn a_run_can_die_anywhere() {
     println!("{}", table(&rows));
     let faults = scene.faults.lock().unwrap();
     assert!(faults.is_empty(), "{} faults\n\n{}", faults.len(), faults.join("\n\n"));
-    for row in rows.iter().filter(|row| lengths[&row.work].is_in_every_run(&row.kill.place)) {
+    for row in rows.iter().filter(|row| lengths[&row.work].is_in_every_run(&row.kill.position)) {
         assert!(row.killed.is_some(), "a kill did not happen in {}: {:?}", row.stack, row.kill);
     }
 }
@@ -146,12 +146,12 @@ fn a_run_can_die_anywhere() {
 /// a stop, and then changes and destroys of the same stacks.
 fn stories(lengths: &BTreeMap<Work, Length>) -> VecDeque<Story> {
     let kills = |work: Work, points: usize| -> Vec<Kill> {
-        let Length { requests, places, .. } = &lengths[&work];
+        let Length { requests, positions, .. } = &lengths[&work];
         let kill = |number: usize| {
             let wanted = 1 + number * (requests - 1) / (points - 1);
-            let (at, place) = places.iter().min_by_key(|(at, _)| at.abs_diff(wanted)).unwrap().clone();
+            let (at, position) = positions.iter().min_by_key(|(at, _)| at.abs_diff(wanted)).unwrap().clone();
             let when = if number.is_multiple_of(2) { When::Before } else { When::After };
-            Kill { point: (at, *requests), place, when, stop: false }
+            Kill { point: (at, *requests), position, when, stop: false }
         };
         (0..points).map(kill).collect()
     };
@@ -206,29 +206,29 @@ impl Scene {
         let mut by_name = 0;
         let mut by_body = 0;
         let mut journal = 0;
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for entry in &log {
             by_name += u64::from(entry.rules.contains(&named));
             by_body += u64::from(entry.rules.contains(&told));
             journal += u64::from(is_journal_write(entry));
             number += 1;
-            let place = if entry.rules.contains(&named) {
-                Place::Named(by_name)
+            let position = if entry.rules.contains(&named) {
+                RequestPosition::Named(by_name)
             } else if entry.rules.contains(&told) {
-                Place::Told(by_body)
+                RequestPosition::Told(by_body)
             } else if entry.operation == "GetResourceRequestStatus" {
-                Place::Progress(journal)
+                RequestPosition::Progress(journal)
             } else {
                 // This request is about all stacks, such as a list of all records. No rule can tell whose it
                 // is.
                 continue;
             };
-            places.push((number, place));
+            positions.push((number, position));
         }
         println!("{work:?}: {number} requests, {seconds:.1} s");
         let fewest = |rule: RuleId| fewest_requests(log.iter().filter(|entry| entry.rules.contains(&rule)));
         let length =
-            Length { requests: number, places, fewest_named: fewest(named), fewest_told: fewest(told) };
+            Length { requests: number, positions, fewest_named: fewest(named), fewest_told: fewest(told) };
         assert!(length.fewest_named > 0 && length.fewest_told > 0, "the rules find no request: {log:#?}");
         length
     }
@@ -409,10 +409,10 @@ impl<'a> Trap<'a> {
     fn set(scene: &'a Scene, stack: &'a str, kill: &'a Kill) -> Self {
         let proxy = scene.world.aws.fault_proxy();
         let mark = proxy.last();
-        let requests = match kill.place {
-            Place::Named(nth) => Some(FaultRule::on_any().resource(stack).nth(nth)),
-            Place::Told(nth) => Some(FaultRule::on_any().body(stack).nth(nth)),
-            Place::Progress(_) => None,
+        let requests = match kill.position {
+            RequestPosition::Named(nth) => Some(FaultRule::on_any().resource(stack).nth(nth)),
+            RequestPosition::Told(nth) => Some(FaultRule::on_any().body(stack).nth(nth)),
+            RequestPosition::Progress(_) => None,
         };
         let rule = requests.map(|requests| proxy.rule(act(requests, kill.when)));
         Self { scene, stack, kill, rule, mark }
@@ -444,7 +444,7 @@ impl<'a> Trap<'a> {
     /// Reads the token of an operation from the journal and sets the rule for it. Meanwhile the write of the
     /// journal is held.
     fn follow(&self, ended: &impl Fn() -> cdkd_test_support::Result<bool>) -> Result<Option<RuleId>, String> {
-        let Place::Progress(nth) = self.kill.place else { return Ok(None) };
+        let RequestPosition::Progress(nth) = self.kill.position else { return Ok(None) };
         let proxy = self.scene.world.aws.fault_proxy();
         let folder = format!("/cdkd-journal/cdkd/{}/", self.stack);
         let mut nth = nth.max(1);

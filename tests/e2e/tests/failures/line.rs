@@ -35,17 +35,17 @@ fn line_up<T: Send>(world: &World, stack: &str, count: usize, command: impl Fn(u
 
     thread::scope(|scope| {
         let mut jobs = Vec::new();
-        for place in 0..count {
-            jobs.push(scope.spawn(move || command(place)));
-            wait_until_line_has(world, place + 1);
+        for position in 0..count {
+            jobs.push(scope.spawn(move || command(position)));
+            wait_until_line_has(world, position + 1);
         }
         world.aws.api().delete_object(world.aws.state_bucket(), &lock_key(stack)).unwrap();
         jobs.into_iter().map(|job| job.join().unwrap()).collect()
     })
 }
 
-fn deploy(world: &World, place: usize, app: &App, flags: &str) -> Said {
-    let app = folder(world, &format!("in-line-{place}"), app);
+fn deploy(world: &World, position: usize, app: &App, flags: &str) -> Said {
+    let app = folder(world, &format!("in-line-{position}"), app);
     let mut arguments = vec!["deploy", text(&app), "--wait-in-line", "600"];
     arguments.extend(flags.split_whitespace());
     run(world.aws.api(), &arguments)
@@ -57,8 +57,8 @@ fn l18_the_newest_of_four_merges_and_a_hotfix_is_live() {
     world.deploy(commit("Merges", "before"));
     let flags = [GUARDED, GUARDED, "--require-approval broadening", GUARDED, ""];
 
-    let jobs = line_up(world, "Merges", flags.len(), |place| {
-        deploy(world, place, &commit("Merges", &place.to_string()), flags[place])
+    let jobs = line_up(world, "Merges", flags.len(), |position| {
+        deploy(world, position, &commit("Merges", &position.to_string()), flags[position])
     });
 
     let hotfix = &jobs[4].progress;
@@ -80,9 +80,9 @@ fn l18_a_command_prunes_and_is_judged_by_what_it_finds_in_its_turn() {
         (commit("InTurn", "2"), ""),
     ];
 
-    let mut said = line_up(world, "InTurn", jobs.len(), |place| {
-        let (app, flags) = &jobs[place];
-        deploy(world, place, app, &format!("--app-name in-turn --prune --yes {flags}"))
+    let mut said = line_up(world, "InTurn", jobs.len(), |position| {
+        let (app, flags) = &jobs[position];
+        deploy(world, position, app, &format!("--app-name in-turn --prune --yes {flags}"))
     });
 
     said.remove(0).shows("InTurnOld us-east-1: destroyed");
@@ -99,8 +99,8 @@ fn l18_a_terminal_keeps_its_place_unless_its_turn_brings_a_question() {
     let with_queue = Stack::with("Asking", &json!({ "P": setting(&json!("2")), "Q": { "Type": QUEUE } }));
     let apps = [commit("Asking", "0"), commit("Asking", "1"), with_queue.into(), commit("Asking", "3")];
 
-    let screens = line_up(world, "Asking", apps.len(), |place| {
-        let app = folder(world, &format!("in-line-{place}"), &apps[place]);
+    let screens = line_up(world, "Asking", apps.len(), |position| {
+        let app = folder(world, &format!("in-line-{position}"), &apps[position]);
         on_terminal(world, &["deploy", text(&app), "--wait-in-line", "600"], "")
     });
 
@@ -169,8 +169,8 @@ fn l18_a_destroy_takes_the_stacks_that_the_deploy_before_it_adds() {
     let app = App::from([producer("ClosedOld", &[]), producer("ClosedNew", &[])]);
     let assembly = folder(world, "closed", &app);
 
-    let jobs = line_up(world, "ClosedOld", 2, |place| {
-        let command = ["deploy", "destroy"][place];
+    let jobs = line_up(world, "ClosedOld", 2, |position| {
+        let command = ["deploy", "destroy"][position];
         run(
             world.aws.api(),
             &[command, "--app", text(&assembly), "Closed*", "--yes", "--wait-in-line", "600"],

@@ -53,13 +53,14 @@ fn ended(world: &World) -> String {
 
 /// Returns the executions that wait for their stacks, in their order.
 pub(crate) fn in_line(world: &World) -> Vec<String> {
-    let places = world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-line/cdkd/").unwrap();
-    let execution = |place: &String| place.rsplit('/').next()?.strip_suffix(".json").map(str::to_owned);
-    let knows_its_stacks = |place: &&String| {
-        let body = world.aws.api().get_object(world.aws.state_bucket(), place).unwrap();
+    let object_keys = world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-line/cdkd/").unwrap();
+    let execution =
+        |object_key: &String| object_key.rsplit('/').next()?.strip_suffix(".json").map(str::to_owned);
+    let knows_its_stacks = |object_key: &&String| {
+        let body = world.aws.api().get_object(world.aws.state_bucket(), object_key).unwrap();
         body.is_some_and(|body| serde_json::from_slice::<Value>(&body).unwrap()["stacks"] != json!([]))
     };
-    places.iter().filter(knows_its_stacks).map(|place| execution(place).unwrap()).collect()
+    object_keys.iter().filter(knows_its_stacks).map(|object_key| execution(object_key).unwrap()).collect()
 }
 
 /// Waits until these executions stand in line, and nobody else.
@@ -333,8 +334,8 @@ fn l11_what_a_stopped_ones_function_does_late_has_no_effect() {
     // A sweep would begin a new journal. The late writes would meet other numbers there, and get other
     // answers.
     let _quiet = world.quiet();
-    let object = |operation: &str, place: &str, function: &str| {
-        FaultRule::on("s3", operation).resource(place).function(function)
+    let object = |operation: &str, object_key: &str, function: &str| {
+        FaultRule::on("s3", operation).resource(object_key).function(function)
     };
     let journal =
         |stack: &str| object("PutObject", &format!("/cdkd-journal/cdkd/{stack}/"), "cdkd-provision");

@@ -1,4 +1,4 @@
-//! AWS goes on with an update that nobody wants any more. Its undo waits for that, and no other restore does.
+//! AWS goes on with an update that nobody wants any more. Its rollback waits for that, and no other restore does.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -65,7 +65,7 @@ fn check_is_small(world: &World, stack: &str) {
 }
 
 #[test]
-fn a_cancelled_resize_is_undone_after_its_end() {
+fn a_cancelled_resize_is_rolled_back_after_its_end() {
     let world = world();
     let name = "CancelResize";
     let execution = start_resize(&world, name, json!({ "options": { "rollback": false } }));
@@ -140,7 +140,7 @@ fn a_resize_that_waits_for_the_maintenance_window_is_not_called_rolled_back() {
 }
 
 #[test]
-fn a_service_of_ecs_that_never_becomes_stable_is_undone_at_once() {
+fn a_service_of_ecs_that_never_becomes_stable_is_rolled_back_at_once() {
     let world = world();
     let api = world.aws.api();
     let name = "CancelService";

@@ -50,7 +50,7 @@ enum Work {
 /// A question for the progress of an operation contains only a token, so no rule finds it. The nearest other
 /// request is held in its place.
 #[derive(Clone, Copy, Debug)]
-enum Place {
+enum RequestPosition {
     /// The nth request whose resource contains the name of the pair: S3, Step Functions, changes by Cloud
     /// Control.
     Named(u64),
@@ -62,7 +62,7 @@ enum Place {
     Template(Work),
 }
 
-impl Place {
+impl RequestPosition {
     fn requests(self, pair: &str) -> RuleBuilder {
         match self {
             Self::Named(nth) => FaultRule::on_any().resource(pair).nth(nth),
@@ -93,7 +93,7 @@ struct Stop {
     work: Work,
     /// The number of the request, and how many the run has.
     point: (usize, usize),
-    place: Place,
+    position: RequestPosition,
     when: When,
     resume: Resume,
     /// A run with fewer polls and renewals than the undisturbed one does not come to its last places.
@@ -103,19 +103,19 @@ struct Stop {
 /// The requests of an undisturbed run.
 struct Length {
     /// A request that no rule can find is `None`.
-    places: Vec<Option<Place>>,
-    /// How many requests of the kind [`Place::Named`] the run has at any load.
+    positions: Vec<Option<RequestPosition>>,
+    /// How many requests of the kind [`RequestPosition::Named`] the run has at any load.
     fewest_named: u64,
-    /// The same for [`Place::Told`].
+    /// The same for [`RequestPosition::Told`].
     fewest_told: u64,
 }
 
 impl Length {
-    const fn is_in_every_run(&self, place: Place) -> bool {
-        match place {
-            Place::Named(nth) => nth <= self.fewest_named,
-            Place::Told(nth) => nth <= self.fewest_told,
-            Place::Template(_) => true,
+    const fn is_in_every_run(&self, position: RequestPosition) -> bool {
+        match position {
+            RequestPosition::Named(nth) => nth <= self.fewest_named,
+            RequestPosition::Told(nth) => nth <= self.fewest_told,
+            RequestPosition::Template(_) => true,
         }
     }
 }
@@ -184,26 +184,37 @@ fn a_run_of_two_stacks_can_be_stopped_anywhere() {
 /// Returns stops that are spread over the whole run, before and after a request takes effect, with each kind
 /// of resuming. Two more are before and after the request for the template.
 fn spread(work: Work, points: usize, length: &Length) -> Vec<Stop> {
-    let requests = length.places.len();
-    let places: Vec<(usize, Place)> =
-        length.places.iter().enumerate().filter_map(|(at, place)| Some((at + 1, (*place)?))).collect();
+    let requests = length.positions.len();
+    let positions: Vec<(usize, RequestPosition)> = length
+        .positions
+        .iter()
+        .enumerate()
+        .filter_map(|(at, position)| Some((at + 1, (*position)?)))
+        .collect();
     let stop = |number: usize| {
         let wanted = 1 + number * (requests - 1) / (points - 1);
-        let (at, place) = *places.iter().min_by_key(|(at, _)| at.abs_diff(wanted)).unwrap();
+        let (at, position) = *positions.iter().min_by_key(|(at, _)| at.abs_diff(wanted)).unwrap();
         let when = if number.is_multiple_of(2) { When::Before } else { When::After };
         let resume = [Resume::AtOnce, Resume::TakenOver, Resume::Ended][number % 3];
         Stop {
             work,
             point: (at, requests),
-            place,
+            position,
             when,
             resume,
-            is_in_every_run: length.is_in_every_run(place),
+            is_in_every_run: length.is_in_every_run(position),
         }
     };
     let templates = [When::Before, When::After].map(|when| {
         let resume = Resume::Ended;
-        Stop { work, point: (0, requests), place: Place::Template(work), when, resume, is_in_every_run: true }
+        Stop {
+            work,
+            point: (0, requests),
+            position: RequestPosition::Template(work),
+            when,
+            resume,
+            is_in_every_run: true,
+        }
     });
     (0..points).map(stop).chain(templates).collect()
 }
@@ -272,19 +283,19 @@ impl Scene {
         proxy.remove_rule(told);
         let mut by_name = 0;
         let mut by_body = 0;
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for entry in &log {
             by_name += u64::from(entry.rules.contains(&named));
             by_body += u64::from(entry.rules.contains(&told));
-            places.push(if entry.rules.contains(&named) {
-                Some(Place::Named(by_name))
+            positions.push(if entry.rules.contains(&named) {
+                Some(RequestPosition::Named(by_name))
             } else {
-                entry.rules.contains(&told).then_some(Place::Told(by_body))
+                entry.rules.contains(&told).then_some(RequestPosition::Told(by_body))
             });
         }
-        println!("{work:?}: {} requests, {seconds:.1} s", places.len());
+        println!("{work:?}: {} requests, {seconds:.1} s", positions.len());
         let fewest = |rule: RuleId| fewest_requests(log.iter().filter(|entry| entry.rules.contains(&rule)));
-        let length = Length { places, fewest_named: fewest(named), fewest_told: fewest(told) };
+        let length = Length { positions, fewest_named: fewest(named), fewest_told: fewest(told) };
         assert!(length.fewest_named > 0 && length.fewest_told > 0, "the rules find no request: {log:#?}");
         length
     }
@@ -322,7 +333,7 @@ impl Scene {
         let proxy = self.world.aws.fault_proxy();
         let began = Instant::now();
         let mark = proxy.last();
-        let gate = proxy.hold(stop.place.requests(pair), stop.when);
+        let gate = proxy.hold(stop.position.requests(pair), stop.when);
         let first = self.start(pair, stop.work, 0)?;
         let held = self.wait_until_held(&gate, &first)?;
         let mut happened = String::from("not reached");

@@ -157,7 +157,7 @@ fn a_prune_deletes_what_a_mapping_does_not_move() {
 }
 
 #[test]
-fn an_undo_gives_a_resource_that_was_taken_back_its_retained_properties() {
+fn a_rollback_gives_a_resource_that_was_reused_its_retained_properties() {
     let world = world();
     let feature = |seconds: u32| {
         let properties = json!({ "QueueName": "taken-back-in-vain", "MessageRetentionPeriod": seconds });

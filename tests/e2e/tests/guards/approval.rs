@@ -373,7 +373,7 @@ fn u8_a_plan_that_is_made_after_a_stop_during_a_call_is_deployed() {
         Stack::with("Cancelled", &json!({ "P": setting(&json!(value)), "Q": queue }))
     };
 
-    // The last plan takes back what the stopped run has sent.
+    // The last plan rolls back what the stopped run has sent.
     for (call, stopped, planned) in
         [("CreateResource", "1", "1"), ("UpdateResource", "2", "3"), ("UpdateResource", "4", "3")]
     {

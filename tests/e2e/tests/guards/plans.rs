@@ -43,8 +43,8 @@ fn plan(world: &World, app: App, stacks: &[&str], fail: bool) -> Run {
 }
 
 fn text(world: &World, run: &Run) -> String {
-    let place = format!("runs/{}/plan.txt", run.name());
-    let body = world.aws.api().get_object(world.aws.runs_bucket(), &place).unwrap().unwrap();
+    let object_key = format!("runs/{}/plan.txt", run.name());
+    let body = world.aws.api().get_object(world.aws.runs_bucket(), &object_key).unwrap().unwrap();
     String::from_utf8(body).unwrap()
 }
 

@@ -31,12 +31,12 @@ fn u1_what_someone_plants_among_the_documents_of_runs_destroys_nothing() {
     let task = json!({ "destroy": { "retain": [] } });
     let planted = json!({ "run": run, "task": task, "levels": [[prod]], "notices": [], "warnings": [] });
     let planted = planted.to_string();
-    let place = "runs/drop-pr-7/run.json";
-    let refused = someone.put_object(runs, place, planted.as_bytes()).unwrap_err();
+    let object_key = "runs/drop-pr-7/run.json";
+    let refused = someone.put_object(runs, object_key, planted.as_bytes()).unwrap_err();
     assert_eq!(refused.code(), Some("AccessDenied"), "{refused}");
 
     // Even with a planted document, the input says which stacks are destroyed.
-    api.put_object(runs, place, planted.as_bytes()).unwrap();
+    api.put_object(runs, object_key, planted.as_bytes()).unwrap();
     let started =
         api.start_named_execution("cdkd-destroy", "drop-pr-7", &json!({ "stacks": ["Pr7"] })).unwrap();
     assert_eq!(started, execution);
@@ -137,14 +137,14 @@ fn u4_a_run_stops_at_what_was_changed_since_and_names_it() {
     for (name, written, changed) in
         [("u4-plan", plan, plan), ("u4-template", "run.json", "templates/us-east-1/Swapped.json")]
     {
-        let place = format!("runs/{name}/{changed}");
+        let object_key = format!("runs/{name}/{changed}");
         let assembly = world.upload(&parameter("Swapped", "2").into());
         let cause = meddled(&world, name, &assembly, written, || {
-            let body = String::from_utf8(api.get_object(runs, &place).unwrap().unwrap()).unwrap();
+            let body = String::from_utf8(api.get_object(runs, &object_key).unwrap().unwrap()).unwrap();
             assert!(body.contains("\"2\""), "{body}");
-            api.put_object(runs, &place, body.replace("\"2\"", "\"3\"").as_bytes()).unwrap();
+            api.put_object(runs, &object_key, body.replace("\"2\"", "\"3\"").as_bytes()).unwrap();
         });
-        assert_eq!(cause["details"]["document"], place, "{cause}");
+        assert_eq!(cause["details"]["document"], object_key, "{cause}");
         unharmed();
     }
 

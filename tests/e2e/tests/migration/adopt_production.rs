@@ -241,7 +241,7 @@ fn a_dry_run_lists_every_obstacle_and_an_unreadable_resource_freezes_nothing() {
 }
 
 #[test]
-fn an_unfinished_adoption_is_undone_by_a_release() {
+fn an_unfinished_adoption_is_rolled_back_by_a_release() {
     let world = world();
     let api = world.aws.api();
     let template = json!({ "Resources": { "Jobs": { "Type": "AWS::SQS::Queue" } } });
@@ -285,7 +285,7 @@ fn an_unfinished_adoption_is_undone_by_a_release() {
 }
 
 #[test]
-fn an_adoption_is_not_undone_after_cdkd_has_changed_the_stack() {
+fn an_adoption_is_not_rolled_back_after_cdkd_has_changed_the_stack() {
     let world = world();
     let name = "AdoptUndoChanged";
     let stack = |text: &str| Stack::with(name, &json!({ "P": setting(&json!(text)) }));
@@ -301,7 +301,7 @@ fn an_adoption_is_not_undone_after_cdkd_has_changed_the_stack() {
 }
 
 #[test]
-fn an_adoption_is_not_undone_after_cdkd_has_deployed_another_parameter() {
+fn an_adoption_is_not_rolled_back_after_cdkd_has_deployed_another_parameter() {
     let world = world();
     let name = "AdoptUndoValue";
     let template = |default: &str| {

@@ -246,14 +246,14 @@ fn a_record_that_cannot_be_used_refuses_and_stays_as_it_is() {
 fn references_hold_in_both_directions_beside_a_record_of_version_16() {
     let world = world();
     let api = world.aws.api();
-    let place = "cdkd/Tool/us-east-1/state.json";
+    let object_key = "cdkd/Tool/us-east-1/state.json";
     let of_version = |version: u64, imported: &str| {
         let record = json!({
             "version": version, "stackName": "Tool", "region": "us-east-1", "stackIdFromInstance": true, "resources": {},
             "outputs": { "OfTool": "value of the tool", "Masked": "***" }, "exportNames": ["OfTool", "Masked"],
             "imports": [{ "exportName": imported, "sourceStack": "Beside", "sourceRegion": "us-east-1" }],
         });
-        plant(&world, place, record.to_string().as_bytes());
+        plant(&world, object_key, record.to_string().as_bytes());
     };
     of_version(16, "Used");
     let mark = world.mark();
@@ -281,7 +281,7 @@ fn references_hold_in_both_directions_beside_a_record_of_version_16() {
     destroy("Beside").refused("StrongReferenceScanIncomplete");
     of_version(16, "Used");
     world.deploy(producer("Beside", &["Used"]));
-    api.delete_object(world.aws.state_bucket(), place).unwrap();
+    api.delete_object(world.aws.state_bucket(), object_key).unwrap();
 }
 
 #[test]

@@ -45,11 +45,11 @@ fn a_stack_of_version_16_is_taken_over_unless_a_field_or_a_lock_prevents_it() {
     adopt(&world, &[name, "ToolNothing"]).refused("CannotAdopt");
     let api = world.aws.api();
     let bucket = world.aws.state_bucket();
-    let place = "cdkd/ToolP/us-east-1/lock.json";
+    let object_key = "cdkd/ToolP/us-east-1/lock.json";
     let lock = json!({ "owner": "a laptop", "timestamp": 1, "expiresAt": 4_102_444_800_000_u64, "operation": "deploy" });
-    api.put_object(bucket, place, lock.to_string().as_bytes()).unwrap();
+    api.put_object(bucket, object_key, lock.to_string().as_bytes()).unwrap();
     adopt(&world, &[name]).refused("StackLocked");
-    api.delete_object(bucket, place).unwrap();
+    api.delete_object(bucket, object_key).unwrap();
     assert_eq!(world.record(name)["version"], 16);
 
     assert_eq!(adopt(&world, &[name]).word(), "deployed");

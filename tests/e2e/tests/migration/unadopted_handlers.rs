@@ -33,7 +33,7 @@ fn relay(world: &World, stack: &str, handler: &Handler) -> String {
 }
 
 #[test]
-fn a_remaining_resource_is_updated_undone_replaced_and_deleted_with_one_create() {
+fn an_unadopted_resource_is_updated_rolled_back_replaced_and_deleted_with_one_create() {
     let world = world_of_cloud_control();
     let name = "RemainsAlive";
     let handler = Handler::new(&world, "remains-alive", |event| {
@@ -75,7 +75,7 @@ fn a_remaining_resource_is_updated_undone_replaced_and_deleted_with_one_create()
 }
 
 #[test]
-fn a_remaining_resource_is_updated_after_its_handler_has_also_failed_in_the_rollback() {
+fn an_unadopted_resource_is_updated_after_its_handler_has_also_failed_in_the_rollback() {
     let world = world();
     let name = "RemainsBroken";
     let is_broken = Arc::new(AtomicBool::new(false));

@@ -117,7 +117,7 @@ fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
 }
 
 #[test]
-fn p33_a_move_whose_consumer_has_failed_is_undone_by_the_old_app() {
+fn p33_a_move_whose_consumer_has_failed_is_rolled_back_by_the_old_app() {
     let world = cdkd_e2e::world_of_cloud_control();
     // The old app has the new stack too, or does not know it.
     for (number, knows_new_stack) in [true, false].into_iter().enumerate() {

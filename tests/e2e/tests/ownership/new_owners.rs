@@ -68,7 +68,7 @@ fn leave_bucket_over(world: &World, name: &str, old: &str) {
 }
 
 #[test]
-fn a_retained_table_that_cloudformation_has_imported_is_not_taken_back() {
+fn a_retained_table_that_cloudformation_has_imported_is_not_reused() {
     let world = world();
     let feature = |name: &str| json!({ "Orders": named_table(name) });
 

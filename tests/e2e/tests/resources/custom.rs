@@ -107,7 +107,7 @@ fn s20_custom_resources_are_made_changed_replaced_and_deleted() {
     assert_eq!(handler.take(), ["Update thing-two", "Delete thing-three"]);
     assert_eq!(world.row("Custom", "Thing")["physicalId"], "thing-two");
     assert_eq!(given(&world, "/custom/ref"), "thing-two/dotted");
-    // An update in place is undone too.
+    // An update in place is rolled back too.
     world.fail("AWS::SSM::Parameter", "UPDATE", "/custom/out");
     world.try_deploy(app("two", 5)).refused("ProvisioningFailed");
     let sizes: Vec<Value> =

@@ -214,7 +214,7 @@ fn a_rollback_keeps_what_a_handler_needs_for_a_pending_delete() {
 }
 
 #[test]
-fn a_policy_in_a_retained_nested_stack_is_written_again_after_its_role_was_undone() {
+fn a_policy_in_a_retained_nested_stack_is_written_again_after_its_role_was_rolled_back() {
     let world = world_of_cloud_control();
     let document = |statement: Value| json!({ "Version": "2012-10-17", "Statement": [statement] });
     let trust = document(

@@ -102,7 +102,7 @@ fn a_closed_group_never_gets_the_default_rule() {
 }
 
 #[test]
-fn an_undo_gives_an_open_group_its_default_rule_back() {
+fn a_rollback_gives_an_open_group_its_default_rule_back() {
     check_open_group(&world(), "Open");
 }
 

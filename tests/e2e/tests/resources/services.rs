@@ -370,8 +370,12 @@ fn l17_a_record_that_s3_does_not_find_at_first_counts() {
         "outputs": { "fresh": "value" }, "exportNames": ["fresh"],
     });
     let plant = || {
-        let place = "cdkd/Fresh/us-east-1/state.json";
-        world.aws.api().put_object(world.aws.state_bucket(), place, record.to_string().as_bytes()).unwrap();
+        let object_key = "cdkd/Fresh/us-east-1/state.json";
+        world
+            .aws
+            .api()
+            .put_object(world.aws.state_bucket(), object_key, record.to_string().as_bytes())
+            .unwrap();
     };
     plant();
     world.deploy(consumer("FreshUser", &["fresh"]));

@@ -61,7 +61,7 @@ fn code_that_has_failed_once_gets_its_retained_version_back() {
     world.deploy(queue("Retried", "retried"));
     world.deploy(stack(1));
 
-    // The second failure undoes a deploy that has taken the version back.
+    // The second failure rolls back a deploy that has reused the version.
     for _ in 0..2 {
         let refusal = FaultRule::on("lambda", "UpdateAlias").nth(1);
         let _refusal = world.rule(refusal.answer(400, "InvalidParameterValueException", "not now"));

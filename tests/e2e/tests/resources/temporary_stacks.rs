@@ -97,7 +97,7 @@ fn p21_updates_that_are_known_to_fail_go_to_cloudformation_at_once() {
 }
 
 #[test]
-fn a_refused_update_gets_one_try_and_can_be_undone_and_released() {
+fn a_refused_update_gets_one_try_and_can_be_rolled_back_and_released() {
     let world = world();
     let name = "OneTry";
     let check = deploy_alarm(&world, name);
@@ -164,7 +164,7 @@ fn a_temporary_stack_gets_a_secret_as_a_reference() {
 }
 
 #[test]
-fn a_write_only_property_is_removed_also_by_an_undo() {
+fn a_write_only_property_is_removed_also_by_a_rollback() {
     let world = world();
     let name = "WriteOnlyUndone";
     let api = |properties: Value| json!({ "Api": resource("AWS::ApiGateway::RestApi", &properties) });

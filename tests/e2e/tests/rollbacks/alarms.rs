@@ -1,4 +1,4 @@
-//! An alarm undoes its own deploy, whatever that has done.
+//! An alarm rolls back its own deploy, whatever that has done.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -154,7 +154,7 @@ fn an_alarm_brings_back_the_deploy_before_with_its_data() {
 }
 
 #[test]
-fn an_alarm_undoes_new_values_of_ssm_parameters_and_imports() {
+fn an_alarm_rolls_back_new_values_of_ssm_parameters_and_imports() {
     let world = world();
     let api = world.aws.api();
     let set = |value: &str| {
@@ -183,7 +183,7 @@ fn an_alarm_undoes_new_values_of_ssm_parameters_and_imports() {
     let mut names: Vec<&str> = names.filter(|name| name.starts_with("AlarmsValues")).collect();
     names.sort_by(|one, other| other.cmp(one));
     assert_eq!(names, before);
-    // The revision is the same, so only the entry tells that the run was undone.
+    // The revision is the same, so only the entry tells that the run was rolled back.
     run(api, &["history", "AlarmsValues"]).shows("not finished");
 
     world.deploy(app());
@@ -218,7 +218,7 @@ fn a_commit_whose_named_resources_a_rollback_has_retained_can_be_deployed_again(
 }
 
 #[test]
-fn nobody_gets_a_watched_export_or_the_stacks_before_the_alarm_has_undone_moves_and_imports() {
+fn nobody_gets_a_watched_export_or_the_stacks_before_the_alarm_has_rolled_back_moves_and_imports() {
     let world = world();
     let api = world.aws.api();
     let alarm = Alarm::create(&world, "alarms-all");
@@ -297,7 +297,7 @@ fn a_consumer_keeps_its_producer_if_the_run_is_stopped_while_it_watches() {
 }
 
 #[test]
-fn an_alarm_says_that_it_cannot_undo_a_stopped_run_and_a_rollback_does() {
+fn an_alarm_says_that_it_cannot_roll_back_a_stopped_run_and_a_rollback_does() {
     let world = world();
     let api = world.aws.api();
     let alarm = Alarm::create(&world, "alarms-twice");
@@ -367,7 +367,7 @@ fn all_stacks_are_restored_although_a_new_bucket_cannot_be_deleted() {
 }
 
 #[test]
-fn the_alarm_of_a_follower_undoes_the_deploy_of_its_producer() {
+fn the_alarm_of_a_follower_rolls_back_the_deploy_of_its_producer() {
     let world = world();
     let alarm = Alarm::create(&world, "of-the-follower");
     let source = |value: &str| {
@@ -390,7 +390,7 @@ fn the_alarm_of_a_follower_undoes_the_deploy_of_its_producer() {
 }
 
 #[test]
-fn an_undo_sends_the_typed_password_although_its_reference_was_rotated() {
+fn a_rollback_sends_the_typed_password_although_its_reference_was_rotated() {
     // The typed password would be a finding for the other tests of a shared account.
     let world = World::start(Options::default());
     world.change_settings(&json!({ "s3_settling": 0 }));

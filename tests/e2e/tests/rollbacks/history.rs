@@ -76,7 +76,7 @@ fn a_deploy_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
 }
 
 #[test]
-fn a_deploy_that_has_failed_without_a_rollback_is_undone() {
+fn a_deploy_that_has_failed_without_a_rollback_is_rolled_back() {
     let world = world();
     world.deploy(with_value("Undone", "one", &json!({})));
     let broken = json!({ "Type": QUEUE, "DependsOn": "P", "Properties": { "QueueName": "undone-taken" } });
@@ -97,7 +97,7 @@ fn a_deploy_that_has_failed_without_a_rollback_is_undone() {
 }
 
 #[test]
-fn a_move_is_undone_whose_new_stack_was_never_started() {
+fn a_move_is_rolled_back_whose_new_stack_was_never_started() {
     let world = world();
     let queue = json!({ "Q": { "Type": QUEUE } });
     world.deploy(with_value("UnmovedA", "one", &queue));

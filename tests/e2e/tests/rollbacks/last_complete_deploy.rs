@@ -44,7 +44,7 @@ fn fail_twice(world: &World, name: &str) -> (String, [String; 2]) {
 }
 
 #[test]
-fn a_failed_deploy_is_undone_together_with_its_retry() {
+fn a_failed_deploy_is_rolled_back_together_with_its_retry() {
     let world = world();
     let (orders, _) = fail_twice(&world, "Retried");
 
@@ -68,7 +68,7 @@ fn a_rollback_of_the_retry_alone_keeps_the_table_that_it_has_not_created() {
 }
 
 #[test]
-fn a_fix_is_undone_together_with_the_deploy_that_has_needed_it() {
+fn a_fix_is_rolled_back_together_with_the_deploy_that_has_needed_it() {
     let world = world();
     let names = ["FixedA", "FixedB", "FixedC"];
     let deploy = |values: &[&str]| {
@@ -118,7 +118,7 @@ fn settings(values: &[(&str, &str)]) -> App {
 }
 
 #[test]
-fn the_hint_of_status_undoes_the_failed_deploy_and_not_a_later_one() {
+fn the_hint_of_status_rolls_back_the_failed_deploy_and_not_a_later_one() {
     let world = world();
     let api = world.aws.api();
     let dev = |first, second| settings(&[("HintDevA", first), ("HintDevB", second)]);
@@ -180,7 +180,7 @@ fn deploys_with_nothing_to_do_complete_a_failed_one_stack_by_stack() {
 }
 
 #[test]
-fn after_a_hotfix_that_was_undone_a_rollback_names_the_live_release() {
+fn after_a_hotfix_that_was_rolled_back_a_rollback_names_the_live_release() {
     let world = world();
     let app = |value| settings(&[("Hotfixed", value)]);
     world.deploy(app("good"));
@@ -196,7 +196,7 @@ fn after_a_hotfix_that_was_undone_a_rollback_names_the_live_release() {
 }
 
 #[test]
-fn the_live_release_is_undone_together_with_its_failed_attempt() {
+fn the_live_release_is_rolled_back_together_with_its_failed_attempt() {
     let world = world();
     let names = ["SecondTryA", "SecondTryB"];
     let app = |first, second| settings(&[(names[0], first), (names[1], second)]);

@@ -1,4 +1,4 @@
-//! A rollback returns the same resources with their data, and deletes only what the undone runs have created.
+//! A rollback returns the same resources with their data, and deletes only what the rolled-back runs have created.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -129,7 +129,7 @@ fn an_imported_queue_stays_also_if_an_earlier_run_has_imported_it() {
 }
 
 #[test]
-fn a_move_between_stacks_is_undone_only_in_both() {
+fn a_move_between_stacks_is_rolled_back_only_in_both() {
     let world = world();
     let api = world.aws.api();
     let app = |in_a: Value, in_b: Value| {
@@ -392,7 +392,7 @@ fn the_rollback_of_a_pull_request_leaves_production_alone_whichever_app_the_call
 }
 
 #[test]
-fn the_rename_of_a_producer_is_undone_together_with_its_unchanged_consumer() {
+fn the_rename_of_a_producer_is_rolled_back_together_with_its_unchanged_consumer() {
     let world = world();
     let app = |name: &str| {
         App::from(producer(name, &["restored-moving"])).stack(consumer("RestoredUser", &["restored-moving"]))
@@ -441,7 +441,7 @@ fn a_retained_nested_stack_returns_with_its_data_and_blocks_nothing() {
 }
 
 #[test]
-fn the_rename_of_a_stack_is_undone_after_its_consumer_has_failed() {
+fn the_rename_of_a_stack_is_rolled_back_after_its_consumer_has_failed() {
     let world = cdkd_e2e::world_of_cloud_control();
     let api = world.aws.api();
     for (name, is_repeated) in [("Halfway", false), ("Repeated", true)] {
@@ -467,7 +467,7 @@ fn the_rename_of_a_stack_is_undone_after_its_consumer_has_failed() {
 }
 
 #[test]
-fn a_rename_is_undone_in_a_stack_whose_turn_has_not_come() {
+fn a_rename_is_rolled_back_in_a_stack_whose_turn_has_not_come() {
     let world = cdkd_e2e::world_of_cloud_control();
     let app = |id: &str| {
         let later = stack("UnreachedLater", &json!("x"), &json!({ id: queue() })).after(&["UnreachedFirst"]);
@@ -525,7 +525,7 @@ fn a_dependency_that_the_deploy_has_dropped_orders_its_rollback() {
 }
 
 #[test]
-fn the_retry_of_a_failed_move_is_not_undone_alone() {
+fn the_retry_of_a_failed_move_is_not_rolled_back_alone() {
     let world = world_of_cloud_control();
     let app = |first: Value, second: Value, text: &str| {
         [

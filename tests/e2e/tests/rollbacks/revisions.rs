@@ -66,7 +66,7 @@ fn as_of_an_earlier_version(world: &World, stack: &str, templates: &[(&str, &Val
 }
 
 #[test]
-fn e50_no_revision_undoes_what_the_command_line_tool_has_deployed() {
+fn e50_no_revision_rolls_back_what_the_command_line_tool_has_deployed() {
     let world = world();
     let template = json!({ "Resources": { "P": setting(&import("Under-arn")) } });
     world.deploy([queue("Under", "under-one"), Stack::new("Over", &template)]);

@@ -69,7 +69,7 @@ fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
 }
 
 #[test]
-fn an_undo_returns_to_the_key_that_somebody_has_given_a_secret_by_hand() {
+fn a_rollback_returns_to_the_key_that_somebody_has_given_a_secret_by_hand() {
     let world = world_of_cloud_control();
     let api = world.aws.api();
     let app = |key: Option<&str>| {

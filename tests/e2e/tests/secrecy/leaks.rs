@@ -220,7 +220,7 @@ fn trace(world: &World, runs: &[Run], plaintexts: &[String]) -> Option<String> {
             by_start[start(spelling.as_bytes())].push((number, spelling));
         }
     }
-    for (place, body) in left_behind(world, runs) {
+    for (object_key, body) in left_behind(world, runs) {
         for (at, first) in body.windows(2).enumerate() {
             let found = by_start[start(first)]
                 .iter()
@@ -228,7 +228,10 @@ fn trace(world: &World, runs: &[Run], plaintexts: &[String]) -> Option<String> {
             if let Some((number, _)) = found {
                 let around = &body[at.saturating_sub(120)..(at + 120).min(body.len())];
                 let around = String::from_utf8_lossy(around);
-                return Some(format!("secret {number} ({:?}) is in {place}: {around}", plaintexts[*number]));
+                return Some(format!(
+                    "secret {number} ({:?}) is in {object_key}: {around}",
+                    plaintexts[*number]
+                ));
             }
         }
     }

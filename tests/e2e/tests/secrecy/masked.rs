@@ -125,7 +125,7 @@ fn s25_a_damaged_record_heals_without_a_call_or_is_refused() {
     assert!(!healed.contains("***"), "{healed}");
     assert_eq!(deploy_without_calls(&world, &template()), "unchanged");
 
-    // The undo of a failed deploy does not send the damaged forms.
+    // The rollback of a failed deploy does not send the damaged forms.
     damage(&world);
     let mut broken = template();
     broken["Resources"]["Bad"] = setting(&json!("{{resolve:secretsmanager:absent}}"));

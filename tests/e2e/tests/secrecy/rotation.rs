@@ -94,7 +94,7 @@ fn a_function_that_secrets_manager_hosts_rotates_a_password() {
     assert_eq!(rotates(&world, name), "HostedOne");
     assert_eq!(world.deploy(with_hosted_function(name, "HostedOne")).word(), "unchanged");
 
-    // What somebody changes by hand is undone, although the template stays the same.
+    // What somebody changes by hand is reverted, although the template stays the same.
     let by_hand = json!({ "SecretId": world.physical_id(name, "Password"), "RotationRules": { "ScheduleExpression": "rate(90 days)" } });
     world.aws.api().json(Json::SecretsManager, "RotateSecret", &by_hand).unwrap();
     let found = world.run("cdkd-drift", &json!({ "stacks": [name], "accept": true }));

@@ -71,7 +71,7 @@ fn each_command_of_the_page_works_with_the_role_of_the_manual() {
     run("drift IncidentApi --revert --yes").shows("");
     run("explain Cancelled").shows("What to do");
 
-    // The first deploy repeats the undo of the cancelled update, in case its handler has finished late.
+    // The first deploy repeats the rollback of the cancelled update, in case its handler has finished late.
     for outcome in ["deployed", "unchanged"] {
         assert_eq!(world.deploy(release("Incident", &handler, "good")).word(), outcome);
     }

@@ -166,8 +166,8 @@ fn a21_a22_without_a_marker_everything_is_as_the_assembly_says() {
     assert!(hazard[0].contains("`cdkdctl bootstrap us-east-1`"), "{hazard:?}");
 
     // The run uses the template byte for byte as it is in the assembly.
-    let place = format!("runs/{}/templates/us-east-1/Legacy.json", run.name());
-    let template = world.aws.api().get_object(world.aws.runs_bucket(), &place).unwrap();
+    let object_key = format!("runs/{}/templates/us-east-1/Legacy.json", run.name());
+    let template = world.aws.api().get_object(world.aws.runs_bucket(), &object_key).unwrap();
     assert_eq!(template, files.get("Legacy.template.json").cloned());
 
     // A second deploy changes nothing, and repeats the notice. There is none if the user has chosen this

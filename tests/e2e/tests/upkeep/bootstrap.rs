@@ -205,11 +205,11 @@ fn the_estate_is_described() {
     );
     world.aws.api().in_region("me-south-1").delete_bucket(&bucket).unwrap();
     assert_eq!(row(&bootstrap(&world, &json!({"action": "info"})))["assetBucketExists"], false);
-    let place = "cdkd-bootstrap/me-south-1.json";
-    world.aws.api().put_object(world.aws.state_bucket(), place, b"{}").unwrap();
+    let object_key = "cdkd-bootstrap/me-south-1.json";
+    world.aws.api().put_object(world.aws.state_bucket(), object_key, b"{}").unwrap();
     let told = bootstrap(&world, &json!({"action": "info"}));
     assert_eq!(row(&told)["error"]["code"], "InvalidBootstrapMarker", "{told}");
-    world.aws.api().delete_object(world.aws.state_bucket(), place).unwrap();
+    world.aws.api().delete_object(world.aws.state_bucket(), object_key).unwrap();
 }
 
 #[test]

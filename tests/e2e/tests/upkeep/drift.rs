@@ -218,7 +218,7 @@ fn ten_changes_by_hand_are_found_among_all_resources_and_no_other() {
 }
 
 #[test]
-fn a_revert_undoes_what_people_have_changed_and_deploys_nothing_else() {
+fn a_revert_reverts_what_people_have_changed_and_deploys_nothing_else() {
     let world = world();
     let stack = "DriftRevert";
     world.deploy(ten_types(stack, 1));
@@ -286,7 +286,7 @@ fn revert_deleted_function(stack: &str, given_name: Option<&str>) {
 }
 
 #[test]
-fn what_is_accepted_goes_on_record_and_the_next_deploy_undoes_it() {
+fn what_is_accepted_goes_on_record_and_the_next_deploy_reverts_it() {
     let world = world();
     let app = || {
         App::from([
@@ -315,7 +315,7 @@ fn what_is_accepted_goes_on_record_and_the_next_deploy_undoes_it() {
 }
 
 #[test]
-fn a_role_keeps_the_policies_of_other_resources_when_a_change_is_undone() {
+fn a_role_keeps_the_policies_of_other_resources_when_a_change_is_rolled_back() {
     let world = world();
     let name = "DriftRole";
     let role = "drift-role";

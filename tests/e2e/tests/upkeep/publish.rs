@@ -139,7 +139,7 @@ fn hash(seed: &str) -> String {
 }
 
 /// The assembly, the bucket and the assets of one test.
-struct Estate<'a> {
+struct Fixture<'a> {
     world: &'a World,
     name: String,
     bucket: String,
@@ -147,7 +147,7 @@ struct Estate<'a> {
     files: Vec<Value>,
 }
 
-impl<'a> Estate<'a> {
+impl<'a> Fixture<'a> {
     fn new(world: &'a World, name: &str) -> Self {
         let bucket = format!("assets-of-{}", name.to_lowercase());
         world.aws.api().create_bucket(&bucket).unwrap();
@@ -279,16 +279,16 @@ fn a9_a_zip_becomes_archives_with_links_and_bits_and_files_as_they_are() {
     let world = world();
     let archive = format!("some/prefix/{}.zip", hash("f"));
     let plain = format!("{}.json", hash("h"));
-    let estate = Estate::new(&world, "Zipped")
+    let fixture = Fixture::new(&world, "Zipped")
         .zipped(&function())
         .publishes("asset.f", "zip", &archive)
         .publishes("asset.h.json", "file", &plain);
-    assert_eq!(estate.publish(1), (2, 0));
-    assert_eq!(estate.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
-    assert_eq!(estate.content_type(&plain), "application/json");
-    assert_eq!(estate.content_type(&archive), "application/zip");
+    assert_eq!(fixture.publish(1), (2, 0));
+    assert_eq!(fixture.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
+    assert_eq!(fixture.content_type(&plain), "application/json");
+    assert_eq!(fixture.content_type(&archive), "application/zip");
 
-    let bytes = estate.object(&archive);
+    let bytes = fixture.object(&archive);
     let entries = unzip(&bytes);
     let content = |path: &str| function().into_iter().find(|file| file.path == path).unwrap().content;
     let expected = [
@@ -316,9 +316,9 @@ fn a9_a_zip_becomes_archives_with_links_and_bits_and_files_as_they_are() {
     let mut files = function();
     files.reverse();
     let other = format!("{}.zip", hash("other"));
-    let estate = Estate { files: Vec::new(), ..estate }.zipped(&files).publishes("asset.f", "zip", &other);
-    assert_eq!(estate.publish(2), (1, 0));
-    assert!(estate.object(&other) == bytes, "an archive depends on the order of its source");
+    let fixture = Fixture { files: Vec::new(), ..fixture }.zipped(&files).publishes("asset.f", "zip", &other);
+    assert_eq!(fixture.publish(2), (1, 0));
+    assert!(fixture.object(&other) == bytes, "an archive depends on the order of its source");
 }
 
 #[test]
@@ -328,16 +328,16 @@ fn a_prefix_becomes_archives_and_files_are_copied_inside_s3() {
         function().into_iter().filter(|file| file.mode & 0o170_000 == 0o100_000).collect();
     let archive = format!("{}.zip", hash("pf"));
     let plain = format!("{}.json", hash("ph"));
-    let estate = Estate::new(&world, "Prefixed")
+    let fixture = Fixture::new(&world, "Prefixed")
         .below_a_prefix(&files)
         .publishes("asset.f", "zip", &archive)
         .publishes("asset.h.json", "file", &plain);
     let mark = world.mark();
-    assert_eq!(estate.publish(1), (2, 0));
-    assert_eq!(estate.calls(mark).get("CopyObject"), Some(&1), "{:?}", estate.calls(mark));
-    assert_eq!(estate.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
-    assert_eq!(estate.content_type(&plain), "application/json");
-    let entries = unzip(&estate.object(&archive));
+    assert_eq!(fixture.publish(1), (2, 0));
+    assert_eq!(fixture.calls(mark).get("CopyObject"), Some(&1), "{:?}", fixture.calls(mark));
+    assert_eq!(fixture.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
+    assert_eq!(fixture.content_type(&plain), "application/json");
+    let entries = unzip(&fixture.object(&archive));
     let names: Vec<_> = entries.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["bin/tool", "empty", "index.py", "lib/b.py", "lib/ü.txt", "stored.bin"]);
     for (name, found) in &entries {
@@ -351,12 +351,12 @@ fn a_prefix_becomes_archives_and_files_are_copied_inside_s3() {
     }
     // The size of an archive is not known before the upload, so cdkd compares a fingerprint of its files.
     let mark = world.mark();
-    assert_eq!(estate.publish(2), (0, 2));
-    assert_eq!(world.writes(mark, &format!("{}/", estate.bucket)), [""; 0]);
+    assert_eq!(fixture.publish(2), (0, 2));
+    assert_eq!(world.writes(mark, &format!("{}/", fixture.bucket)), [""; 0]);
     let changed = file("asset.f/index.py", "changed");
-    let estate = estate.below_a_prefix(&[changed]);
-    assert_eq!(estate.publish(3), (1, 1));
-    assert_eq!(unzip(&estate.object(&archive))[2].1["sha256"], sha256(b"changed"));
+    let fixture = fixture.below_a_prefix(&[changed]);
+    assert_eq!(fixture.publish(3), (1, 1));
+    assert_eq!(unzip(&fixture.object(&archive))[2].1["sha256"], sha256(b"changed"));
 }
 
 #[test]
@@ -376,31 +376,31 @@ fn large_assets_are_streamed_in_parts() {
     for (name, zipped) in [("LargeZip", true), ("LargePrefix", false)] {
         let [archive, plain, raw] =
             ["f", "plain", "raw"].map(|kind| format!("{}.bin", hash(&format!("{name}{kind}"))));
-        let estate = Estate::new(&world, name);
-        let estate = if zipped { estate.zipped(&files) } else { estate.below_a_prefix(&files) };
-        let estate = estate
+        let fixture = Fixture::new(&world, name);
+        let fixture = if zipped { fixture.zipped(&files) } else { fixture.below_a_prefix(&files) };
+        let fixture = fixture
             .publishes("asset.f", "zip", &archive)
             .publishes("asset.plain", "file", &plain)
             .publishes("asset.raw", "file", &raw);
         let mark = world.mark();
-        assert_eq!(estate.publish(1), (3, 0), "{name}");
-        let calls = estate.calls(mark);
+        assert_eq!(fixture.publish(1), (3, 0), "{name}");
+        let calls = fixture.calls(mark);
         assert_eq!(
             calls.get("CompleteMultipartUpload"),
             Some(if zipped { &3 } else { &1 }),
             "{name}: {calls:?}"
         );
-        assert!(estate.object(&plain) == text, "{name}");
-        assert!(estate.object(&raw) == files[6].content, "{name}");
-        let entries = unzip(&estate.object(&archive));
+        assert!(fixture.object(&plain) == text, "{name}");
+        assert!(fixture.object(&raw) == files[6].content, "{name}");
+        let entries = unzip(&fixture.object(&archive));
         assert_eq!(entries.len(), 4, "{name}");
         for (entry, found) in &entries {
             let content = &files.iter().find(|file| file.path == format!("asset.f/{entry}")).unwrap().content;
             assert_eq!(found["sha256"], sha256(content), "{name}: {entry}");
         }
         let mark = world.mark();
-        assert_eq!(estate.publish(2), (0, 3), "{name}");
-        assert_eq!(world.writes(mark, &format!("{}/", estate.bucket)), [""; 0], "{name}");
+        assert_eq!(fixture.publish(2), (0, 3), "{name}");
+        assert_eq!(world.writes(mark, &format!("{}/", fixture.bucket)), [""; 0], "{name}");
     }
 }
 
@@ -409,29 +409,29 @@ fn a7_what_is_there_counts_only_if_it_is_whole_and_the_same() {
     let world = world();
     let archive = format!("{}.zip", hash("a7f"));
     let plain = format!("{}.json", hash("a7h"));
-    let estate = Estate::new(&world, "Halves")
+    let fixture = Fixture::new(&world, "Halves")
         .zipped(&function())
         .publishes("asset.f", "zip", &archive)
         .publishes("asset.h.json", "file", &plain);
-    assert_eq!(estate.publish(1), (2, 0));
-    let whole = estate.object(&archive);
+    assert_eq!(fixture.publish(1), (2, 0));
+    let whole = fixture.object(&archive);
     let mark = world.mark();
-    assert_eq!(estate.publish(2), (0, 2));
-    assert_eq!(world.writes(mark, &format!("{}/", estate.bucket)), [""; 0]);
+    assert_eq!(fixture.publish(2), (0, 2));
+    assert_eq!(world.writes(mark, &format!("{}/", fixture.bucket)), [""; 0]);
     // The object is cut off, empty, or too long.
     let api = world.aws.api();
     for half in [&whole[..whole.len() / 2], b"", &[&whole[..], b"x"].concat()] {
-        api.put_object(&estate.bucket, &archive, half).unwrap();
-        assert_eq!(estate.publish(3), (1, 1), "{} bytes", half.len());
-        assert!(estate.object(&archive) == whole);
+        api.put_object(&fixture.bucket, &archive, half).unwrap();
+        assert_eq!(fixture.publish(3), (1, 1), "{} bytes", half.len());
+        assert!(fixture.object(&archive) == whole);
     }
     // The object has the right size, but another checksum.
-    let other = vec![b'?'; estate.object(&plain).len()];
+    let other = vec![b'?'; fixture.object(&plain).len()];
     let checksum = [("x-amz-sdk-checksum-algorithm", "CRC32".to_owned())];
-    let path = format!("/{}/{plain}", estate.bucket);
+    let path = format!("/{}/{plain}", fixture.bucket);
     assert!(api.rest("s3", Method::PUT, &path, &checksum, &other).unwrap().status.is_success());
-    assert_eq!(estate.publish(4), (1, 1));
-    assert_eq!(estate.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
+    assert_eq!(fixture.publish(4), (1, 1));
+    assert_eq!(fixture.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
 }
 
 #[test]
@@ -440,19 +440,19 @@ fn a7_a_publisher_that_dies_leaves_nothing_that_counts() {
     let archive = format!("{}.zip", hash("killed"));
     let files =
         [file("manifest.json", "{}"), Packed { stored: true, ..file("asset.f/big", noise(3, 20 << 20)) }];
-    let estate = Estate::new(&world, "Killed").zipped(&files).publishes("asset.f", "zip", &archive);
+    let fixture = Fixture::new(&world, "Killed").zipped(&files).publishes("asset.f", "zip", &archive);
     for operation in ["CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload"] {
-        let rule = world.rule(FaultRule::on("s3", operation).resource(&estate.bucket).nth(1).kill_before());
-        let (kind, _) = estate.try_publish(1).unwrap_err();
+        let rule = world.rule(FaultRule::on("s3", operation).resource(&fixture.bucket).nth(1).kill_before());
+        let (kind, _) = fixture.try_publish(1).unwrap_err();
         assert_ne!(kind, "InternalError", "{operation}");
-        assert_eq!(world.aws.api().get_object(&estate.bucket, &archive).unwrap(), None, "{operation}");
+        assert_eq!(world.aws.api().get_object(&fixture.bucket, &archive).unwrap(), None, "{operation}");
         drop(rule);
     }
     let mark = world.mark();
-    assert_eq!(estate.publish(1), (1, 0));
-    assert_eq!(unzip(&estate.object(&archive))[0].1["sha256"], sha256(&files[1].content));
+    assert_eq!(fixture.publish(1), (1, 0));
+    assert_eq!(unzip(&fixture.object(&archive))[0].1["sha256"], sha256(&files[1].content));
     // Incomplete uploads are looked for, and left for a day, because their owner may still be alive.
-    let calls = estate.calls(mark);
+    let calls = fixture.calls(mark);
     let looked = |request: &cdkd_fault_proxy::LogEntry| {
         request.operation == "ListMultipartUploads" && request.status == Some(200)
     };
@@ -467,20 +467,19 @@ fn an_answer_that_is_lost_does_not_matter() {
     let plain = hash("lost plain");
     let big = Packed { stored: true, ..file("asset.f/big", noise(6, 20 << 20)) };
     let files = [file("manifest.json", "{}"), big, file("asset.plain", "plain")];
-    let estate = Estate::new(&world, "Lost").zipped(&files).publishes("asset.f", "zip", &archive).publishes(
-        "asset.plain",
-        "file",
-        &plain,
-    );
+    let fixture = Fixture::new(&world, "Lost")
+        .zipped(&files)
+        .publishes("asset.f", "zip", &archive)
+        .publishes("asset.plain", "file", &plain);
     let rules =
         ["CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload", "PutObject"].map(|operation| {
-            world.rule(FaultRule::on("s3", operation).resource(&estate.bucket).nth(1).drop_after())
+            world.rule(FaultRule::on("s3", operation).resource(&fixture.bucket).nth(1).drop_after())
         });
-    assert_eq!(estate.publish(1), (2, 0));
+    assert_eq!(fixture.publish(1), (2, 0));
     drop(rules);
-    assert_eq!(unzip(&estate.object(&archive))[0].1["sha256"], sha256(&files[1].content));
-    assert_eq!(estate.object(&plain), b"plain");
-    assert_eq!(estate.publish(1), (0, 2));
+    assert_eq!(unzip(&fixture.object(&archive))[0].1["sha256"], sha256(&files[1].content));
+    assert_eq!(fixture.object(&plain), b"plain");
+    assert_eq!(fixture.publish(1), (0, 2));
 }
 
 #[test]
@@ -489,16 +488,16 @@ fn a_part_that_fails_leaves_no_parts_behind() {
     let archive = format!("{}.zip", hash("failed"));
     let files =
         [file("manifest.json", "{}"), Packed { stored: true, ..file("asset.f/big", noise(4, 30 << 20)) }];
-    let estate = Estate::new(&world, "Failed").zipped(&files).publishes("asset.f", "zip", &archive);
-    let rule = world.rule(FaultRule::on("s3", "UploadPart").resource(&estate.bucket).nth(2).answer(
+    let fixture = Fixture::new(&world, "Failed").zipped(&files).publishes("asset.f", "zip", &archive);
+    let rule = world.rule(FaultRule::on("s3", "UploadPart").resource(&fixture.bucket).nth(2).answer(
         403,
         "AccessDenied",
         "Access Denied",
     ));
-    let cause = estate.refused("AccessDenied", &["s3:PutObject", "Failed/asset.f"]);
+    let cause = fixture.refused("AccessDenied", &["s3:PutObject", "Failed/asset.f"]);
     assert_eq!(cause["details"]["permission"], "s3:PutObject");
     drop(rule);
-    let uploads = world.aws.api().rest("s3", Method::GET, &format!("/{}?uploads=", estate.bucket), &[], &[]);
+    let uploads = world.aws.api().rest("s3", Method::GET, &format!("/{}?uploads=", fixture.bucket), &[], &[]);
     let uploads = Xml::parse(&uploads.unwrap().text()).unwrap();
     assert_eq!(uploads.all("Upload").len(), 0);
 }
@@ -506,15 +505,15 @@ fn a_part_that_fails_leaves_no_parts_behind() {
 #[test]
 fn a8_a_key_that_is_no_hash_is_written_by_every_run_once() {
     let world = world();
-    let estate = Estate::new(&world, "Latest")
+    let fixture = Fixture::new(&world, "Latest")
         .zipped(&function())
         .publishes("asset.f", "zip", "latest/code.zip")
         .publishes("asset.h.json", "file", "latest/X.template.json");
-    assert_eq!(estate.publish(1), (2, 0));
-    assert_eq!(estate.publish(1), (0, 2), "a retry of the same run");
+    assert_eq!(fixture.publish(1), (2, 0));
+    assert_eq!(fixture.publish(1), (0, 2), "a retry of the same run");
     let mark = world.mark();
-    assert_eq!(estate.publish(2), (2, 0));
-    assert_eq!(world.writes(mark, &format!("{}/", estate.bucket)).len(), 2);
+    assert_eq!(fixture.publish(2), (2, 0));
+    assert_eq!(world.writes(mark, &format!("{}/", fixture.bucket)).len(), 2);
 }
 
 #[test]
@@ -522,27 +521,27 @@ fn a_bucket_of_many_objects_is_listed_as_far_as_that_pays() {
     let world = world();
     let mut files = vec![file("manifest.json", "{}")];
     files.extend((0..20).map(|n| file(&format!("asset.{n}/f"), format!("content of {n}"))));
-    let mut estate = Estate::new(&world, "Crowded").zipped(&files);
+    let mut fixture = Fixture::new(&world, "Crowded").zipped(&files);
     // In the order of keys, ten assets come before 1,100 other objects, and ten after them.
     for n in 0..20 {
         let key = format!("{}{}.zip", if n < 10 { "0" } else { "f" }, &hash_of(n)[1..]);
-        estate = estate.publishes(&format!("asset.{n}"), "zip", &key);
+        fixture = fixture.publishes(&format!("asset.{n}"), "zip", &key);
     }
     let api = world.aws.api();
     for n in 0..1100 {
-        api.put_object(&estate.bucket, &format!("5{}", &hash_of(n)[1..]), b"another").unwrap();
+        api.put_object(&fixture.bucket, &format!("5{}", &hash_of(n)[1..]), b"another").unwrap();
     }
     let mark = world.mark();
-    assert_eq!(estate.publish(1), (20, 0));
-    let calls = estate.calls(mark);
+    assert_eq!(fixture.publish(1), (20, 0));
+    let calls = fixture.calls(mark);
     assert_eq!(
         (calls.get("ListObjectsV2"), calls.get("HeadObject")),
         (None, None),
         "{calls:?}: nothing is known"
     );
     let mark = world.mark();
-    assert_eq!(estate.publish(2), (0, 20));
-    let calls = estate.calls(mark);
+    assert_eq!(fixture.publish(2), (0, 20));
+    let calls = fixture.calls(mark);
     assert_eq!(calls.get("ListObjectsV2"), Some(&1), "{calls:?}");
     assert_eq!(
         (calls.get("HeadObject"), calls.get("PutObject")),
@@ -551,12 +550,12 @@ fn a_bucket_of_many_objects_is_listed_as_far_as_that_pays() {
     );
     // In each half, one object is deleted and one is cut off.
     for n in [3, 13] {
-        api.delete_object(&estate.bucket, estate.files[n]["key"].as_str().unwrap()).unwrap();
-        api.put_object(&estate.bucket, estate.files[n + 1]["key"].as_str().unwrap(), b"half").unwrap();
+        api.delete_object(&fixture.bucket, fixture.files[n]["key"].as_str().unwrap()).unwrap();
+        api.put_object(&fixture.bucket, fixture.files[n + 1]["key"].as_str().unwrap(), b"half").unwrap();
     }
-    assert_eq!(estate.publish(3), (4, 16));
+    assert_eq!(fixture.publish(3), (4, 16));
     for n in [3, 4, 13, 14] {
-        let object = estate.object(estate.files[n]["key"].as_str().unwrap());
+        let object = fixture.object(fixture.files[n]["key"].as_str().unwrap());
         assert_eq!(unzip(&object)[0].1["sha256"], sha256(format!("content of {n}").as_bytes()));
     }
 }
@@ -565,19 +564,19 @@ fn a_bucket_of_many_objects_is_listed_as_far_as_that_pays() {
 fn a6_two_stacks_publish_each_object_once() {
     let world = world();
     let key = format!("{}.json", hash("a6"));
-    let estate = Estate::new(&world, "Several").zipped(&function()).publishes("asset.h.json", "file", &key);
-    let run = estate.run(1);
+    let fixture = Fixture::new(&world, "Several").zipped(&function()).publishes("asset.h.json", "file", &key);
+    let run = fixture.run(1);
     let second = [
-        estate.files[0].clone(),
-        json!({"id": "an id", "name": "n", "path": "asset.h.json", "packaging": "file", "bucket": estate.bucket, "key": format!("p/{key}")}),
+        fixture.files[0].clone(),
+        json!({"id": "an id", "name": "n", "path": "asset.h.json", "packaging": "file", "bucket": fixture.bucket, "key": format!("p/{key}")}),
     ];
     let api = world.aws.api();
-    let stacks = [("A", &estate.files[..]), ("B", &second)].map(|(stack, files)| {
-        world.aws.write_assets_document(&run, stack, &estate.assembly, &json!({ "files": files })).unwrap()
+    let stacks = [("A", &fixture.files[..]), ("B", &second)].map(|(stack, files)| {
+        world.aws.write_assets_document(&run, stack, &fixture.assembly, &json!({ "files": files })).unwrap()
     });
     let answer = api.invoke("cdkd-publish-assets", &json!({"run": run, "stacks": stacks})).unwrap();
     assert_eq!(answer, json!({"done": true, "published": 2, "skipped": 0, "left": 0, "stacks": []}));
-    assert_eq!(api.list_objects(&estate.bucket, "").unwrap(), [key.clone(), format!("p/{key}")]);
+    assert_eq!(api.list_objects(&fixture.bucket, "").unwrap(), [key.clone(), format!("p/{key}")]);
 }
 
 #[test]
@@ -585,14 +584,14 @@ fn an_asset_that_cannot_be_published_stops_only_the_stacks_that_need_it() {
     let world = world();
     let good = format!("{}.json", hash("good"));
     let lacking = format!("{}.json", hash("lacking"));
-    let estate = Estate::new(&world, "Partly").zipped(&function());
+    let fixture = Fixture::new(&world, "Partly").zipped(&function());
     let row = |path: &str, bucket: &str, key: &str| json!({"id": "i", "name": path, "path": path, "packaging": "file", "bucket": bucket, "key": key});
-    let good = row("asset.h.json", &estate.bucket, &good);
-    let run = estate.run(1);
+    let good = row("asset.h.json", &fixture.bucket, &good);
+    let run = fixture.run(1);
     let api = world.aws.api();
     let stacks = [
         ("Good", vec![good.clone()]),
-        ("Lacking", vec![good.clone(), row("asset.none", &estate.bucket, &lacking)]),
+        ("Lacking", vec![good.clone(), row("asset.none", &fixture.bucket, &lacking)]),
         (
             "Homeless",
             vec![
@@ -602,7 +601,7 @@ fn an_asset_that_cannot_be_published_stops_only_the_stacks_that_need_it() {
         ),
     ];
     let stacks = stacks.map(|(stack, files)| {
-        world.aws.write_assets_document(&run, stack, &estate.assembly, &json!({ "files": files })).unwrap()
+        world.aws.write_assets_document(&run, stack, &fixture.assembly, &json!({ "files": files })).unwrap()
     });
     let answer = api.invoke("cdkd-publish-assets", &json!({"run": run, "stacks": stacks})).unwrap();
     assert_eq!(
@@ -612,8 +611,8 @@ fn an_asset_that_cannot_be_published_stops_only_the_stacks_that_need_it() {
     let told = answer["stacks"].as_array().unwrap().iter().map(|stack| {
         let name = stack["stack"].as_str().unwrap();
         let region = stack["region"].as_str().unwrap();
-        let place = format!("runs/{}/{name}/{region}/unpublished.json", run["name"].as_str().unwrap());
-        let document = api.get_object(world.aws.runs_bucket(), &place).unwrap().unwrap();
+        let object_key = format!("runs/{}/{name}/{region}/unpublished.json", run["name"].as_str().unwrap());
+        let document = api.get_object(world.aws.runs_bucket(), &object_key).unwrap().unwrap();
         let document: Value = serde_json::from_slice(&document).unwrap();
         format!("{name}: {}", document["error"]["code"].as_str().unwrap())
     });
@@ -625,43 +624,43 @@ fn u7_an_object_that_somebody_else_has_written_is_not_taken_for_the_asset() {
     let world = world();
     let archive = format!("{}.zip", hash("u7"));
     let plain = format!("{}.json", hash("u7"));
-    let estate = Estate::new(&world, "Planted")
+    let fixture = Fixture::new(&world, "Planted")
         .zipped(&function())
         .publishes("asset.f", "zip", &archive)
         .publishes("asset.h.json", "file", &plain);
     let plant = || {
         let content = "{\"b\": 2}".repeat(1000);
-        world.aws.api().put_object(&estate.bucket, &plain, content.as_bytes()).unwrap();
+        world.aws.api().put_object(&fixture.bucket, &plain, content.as_bytes()).unwrap();
     };
     for (number, expected) in [(1, (2, 0)), (2, (1, 1))] {
         plant();
-        assert_eq!(estate.publish(number), expected);
-        assert_eq!(estate.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
+        assert_eq!(fixture.publish(number), expected);
+        assert_eq!(fixture.object(&plain), "{\"a\": 1}".repeat(1000).as_bytes());
     }
-    assert_eq!(estate.publish(3), (0, 2));
+    assert_eq!(fixture.publish(3), (0, 2));
 }
 
 #[test]
 fn what_the_assembly_lacks_is_named_all_at_once() {
     let world = world();
     for (name, zipped) in [("LacksZip", true), ("LacksPrefix", false)] {
-        let estate = Estate::new(&world, name);
+        let fixture = Fixture::new(&world, name);
         let files: Vec<Packed> =
             function().into_iter().filter(|file| file.mode & 0o170_000 == 0o100_000).collect();
-        let estate = if zipped { estate.zipped(&files) } else { estate.below_a_prefix(&files) };
-        let estate = estate
+        let fixture = if zipped { fixture.zipped(&files) } else { fixture.below_a_prefix(&files) };
+        let fixture = fixture
             .publishes("asset.h.json", "file", &hash("there"))
             .publishes("asset.none", "zip", &hash("none"))
             .publishes("asset.f/none.txt", "file", &hash("none2"))
             .publishes("asset.f", "file", &hash("folder"))
             .publishes("asset.h.json", "zip", &hash("file"));
-        let cause = estate
+        let cause = fixture
             .refused("InvalidAssembly", &["asset.none", "asset.f/none.txt", "is a folder", "is a file"]);
         assert_eq!(cause["details"]["errors"].as_array().unwrap().len(), 4, "{cause}");
     }
     let escaping = [file("manifest.json", "{}"), link("asset.l/b", "../../../etc/passwd")];
-    let estate = Estate::new(&world, "Escaping").zipped(&escaping).publishes("asset.l", "zip", &hash("l"));
-    estate.refused("UnsafeAssemblyPath", &["asset.l/b"]);
+    let fixture = Fixture::new(&world, "Escaping").zipped(&escaping).publishes("asset.l", "zip", &hash("l"));
+    fixture.refused("UnsafeAssemblyPath", &["asset.l/b"]);
 }
 
 #[test]
@@ -680,10 +679,10 @@ fn a31_a_bucket_of_another_account_is_not_written_to() {
         let put = stranger.rest("s3", Method::PUT, &path, &[], policy.to_string().as_bytes()).unwrap();
         assert!(put.status.is_success(), "{}", put.text());
         let name = if bucket == theirs { "ForeignCdk" } else { "ForeignOwn" };
-        let estate = Estate::new(&world, name).zipped(&function());
-        let estate = estate.publishes_to("asset.h.json", "file", bucket, &hash("foreign"));
+        let fixture = Fixture::new(&world, name).zipped(&function());
+        let fixture = fixture.publishes_to("asset.h.json", "file", bucket, &hash("foreign"));
         let says = if bucket == theirs { STRANGER } else { "belongs to account" };
-        estate.refused("AccessDenied", &[bucket, "s3:", "asset.h.json", says]);
+        fixture.refused("AccessDenied", &[bucket, "s3:", "asset.h.json", says]);
         assert_eq!(stranger.list_objects(bucket, "").unwrap(), [""; 0]);
     }
 }
@@ -692,14 +691,14 @@ fn a31_a_bucket_of_another_account_is_not_written_to() {
 fn a14_buckets_that_are_gone_and_buckets_of_cdkd_are_not_for_assets() {
     let world = world();
     world.expect_denials(&["s3:PutObject"]);
-    let gone = Estate::new(&world, "Gone").zipped(&function());
+    let gone = Fixture::new(&world, "Gone").zipped(&function());
     let gone = gone.publishes_to("asset.h.json", "file", "there-is-no-such-bucket", &hash("gone"));
     gone.refused("BucketUnavailable", &["there-is-no-such-bucket", "cdkdctl bootstrap"]);
     let bucket = world.aws.state_bucket();
     let key = "cdkd/Victim/us-east-1/state.json";
-    let estate = Estate::new(&world, "ToState").zipped(&function());
-    let estate = estate.publishes_to("asset.h.json", "file", bucket, key);
-    estate.refused("AccessDenied", &["s3:PutObject", bucket]);
+    let fixture = Fixture::new(&world, "ToState").zipped(&function());
+    let fixture = fixture.publishes_to("asset.h.json", "file", bucket, key);
+    fixture.refused("AccessDenied", &["s3:PutObject", bucket]);
     assert_eq!(world.aws.api().get_object(bucket, key).unwrap(), None);
 }
 
@@ -710,19 +709,19 @@ fn a31_a_destination_of_another_region_is_published_there() {
     far.create_bucket("assets-far-away").unwrap();
     let key = format!("{}.zip", hash("far"));
     for (name, zipped) in [("FarZip", true), ("FarPrefix", false)] {
-        let estate = Estate::new(&world, name);
+        let fixture = Fixture::new(&world, name);
         let files: Vec<Packed> =
             function().into_iter().filter(|file| file.mode & 0o170_000 == 0o100_000).collect();
-        let estate = if zipped { estate.zipped(&files) } else { estate.below_a_prefix(&files) };
+        let fixture = if zipped { fixture.zipped(&files) } else { fixture.below_a_prefix(&files) };
         let plain = format!("{name}/{}.json", hash("far"));
-        let estate = estate
+        let fixture = fixture
             .publishes_to("asset.f", "zip", "assets-far-away", &format!("{name}/{key}"))
             .publishes_to("asset.h.json", "file", "assets-far-away", &plain);
-        assert_eq!(estate.publish(1), (2, 0), "{name}");
+        assert_eq!(fixture.publish(1), (2, 0), "{name}");
         let bytes = far.get_object("assets-far-away", &format!("{name}/{key}")).unwrap().unwrap();
         assert_eq!(unzip(&bytes).len(), 6, "{name}");
         assert!(far.get_object("assets-far-away", &plain).unwrap().is_some(), "{name}");
-        assert_eq!(estate.publish(2), (0, 2), "{name}");
+        assert_eq!(fixture.publish(2), (0, 2), "{name}");
     }
 }
 
@@ -732,21 +731,22 @@ fn an_invocation_that_runs_out_of_time_is_followed_by_one_that_goes_on() {
     let count = 300;
     let mut files = vec![file("manifest.json", "{}")];
     files.extend((0..count).map(|n| file(&format!("asset.{n}"), format!("content of {n}"))));
-    let mut estate = Estate::new(&world, "Slow").zipped(&files);
+    let mut fixture = Fixture::new(&world, "Slow").zipped(&files);
     for n in 0..count {
-        estate = estate.publishes(&format!("asset.{n}"), "file", &hash_of(n));
+        fixture = fixture.publishes(&format!("asset.{n}"), "file", &hash_of(n));
     }
-    let rule = world
-        .rule(FaultRule::on("s3", "PutObject").resource(&estate.bucket).delay_before(Duration::from_secs(2)));
-    let first = estate.try_publish(1).unwrap();
+    let rule = world.rule(
+        FaultRule::on("s3", "PutObject").resource(&fixture.bucket).delay_before(Duration::from_secs(2)),
+    );
+    let first = fixture.try_publish(1).unwrap();
     assert_eq!(first["done"], false, "{first}");
     let published = first["published"].as_u64().unwrap();
     assert!(published > 0 && first["left"] == count - published, "{first}");
-    assert_eq!(world.aws.api().list_objects(&estate.bucket, "").unwrap().len() as u64, published);
+    assert_eq!(world.aws.api().list_objects(&fixture.bucket, "").unwrap().len() as u64, published);
     drop(rule);
     let mark = world.mark();
-    assert_eq!(estate.publish(1), (count - published, published));
-    assert_eq!(world.writes(mark, &format!("{}/", estate.bucket)).len() as u64, count - published);
+    assert_eq!(fixture.publish(1), (count - published, published));
+    assert_eq!(world.writes(mark, &format!("{}/", fixture.bucket)).len() as u64, count - published);
 
     // An asset that needs more time than a whole invocation has is refused.
     let rule = world.rule(
@@ -756,8 +756,8 @@ fn an_invocation_that_runs_out_of_time_is_followed_by_one_that_goes_on() {
     );
     let big =
         [file("manifest.json", "{}"), Packed { stored: true, ..file("asset.f/big", noise(5, 20 << 20)) }];
-    let estate = Estate::new(&world, "TooSlow").zipped(&big).publishes("asset.f", "zip", &hash("too slow"));
-    estate.refused("AssetTooLarge", &["TooSlow/asset.f", "FunctionTimeLimit"]);
+    let fixture = Fixture::new(&world, "TooSlow").zipped(&big).publishes("asset.f", "zip", &hash("too slow"));
+    fixture.refused("AssetTooLarge", &["TooSlow/asset.f", "FunctionTimeLimit"]);
     drop(rule);
 }
 

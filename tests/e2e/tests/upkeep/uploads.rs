@@ -180,7 +180,7 @@ fn odd_file_trees_are_published_as_cdk_publishes_them() {
     Said::by_running(api.cdkdctl().unwrap().args(["deploy", text(&assembly)])).shows("deployed");
 
     let storages = [bucket, "cdkd-assets-123456789012-us-east-1"];
-    let [links, names, circle, empty] = [0, 1, 2, 3].map(|number| {
+    let [links, names, cycle, empty] = [0, 1, 2, 3].map(|number| {
         storages.iter().find_map(|storage| api.get_object(storage, &key(number)).ok().flatten()).unwrap()
     });
     let listed = |zip: &[u8]| -> Vec<String> {
@@ -188,7 +188,7 @@ fn odd_file_trees_are_published_as_cdk_publishes_them() {
         zip.index().entries().map(|entry| format!("{} {:o} {}", entry.path, entry.mode, entry.size)).collect()
     };
     assert_eq!(listed(&links), ["lib/tool 100755 4", "modules/tool 100755 4", "outside 100644 7"]);
-    assert_eq!(listed(&circle).len(), 41);
+    assert_eq!(listed(&cycle).len(), 41);
     assert_eq!(empty, [b"PK\x05\x06".as_slice(), &[0; 18]].concat());
     // The reader of assemblies would refuse some of these names, so they are looked for in the bytes.
     let has = |name: &str| names.windows(name.len()).any(|bytes| bytes == name.as_bytes());

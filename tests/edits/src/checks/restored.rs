@@ -1,4 +1,4 @@
-//! After an undo or a rollback, the services describe what they have described before.
+//! After an automatic or a requested rollback, the services describe what they have described before.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::account::{Account, Snapshot};
 use crate::history::Commit;
 
 /// Checks that every resource is as it was, and that a new one has a type which the commit retains.
-pub fn check_undo(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
+pub fn check_automatic_rollback(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
     let mut faults = differences_of(before, after, &[]);
     let before = &before.picture.resources;
     let after = &after.picture.resources;
@@ -22,15 +22,15 @@ pub fn check_undo(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Resul
     super::none("the undo has not restored the picture", &faults)
 }
 
-/// Checks that a rollback has returned to the picture of the last complete deploy, apart from generated names and from what the undone
+/// Checks that a rollback has returned to the picture of the last complete deploy, apart from generated names and from what the rolled-back
 /// commit retains. Returns the resources that are retained.
 pub fn check_rollback(
     account: &Account,
     complete: &Snapshot,
     after: &mut Snapshot,
-    undone: &Commit,
+    rolled_back: &Commit,
 ) -> Result<BTreeSet<Id>> {
-    let retained = retained_types(&undone.assembly);
+    let retained = retained_types(&rolled_back.assembly);
     let Snapshot { picture, names } = after;
     let left: Vec<Id> = picture
         .resources

@@ -606,7 +606,7 @@ impl Run {
         if self.part().job == Job::Destroy {
             world.templates.remove(self.key());
         } else if let Some(kept) = world.templates.get_mut(self.key()) {
-            world.has_undone |= self.part().repeats.as_ref().is_some_and(|repeated| repeated != kept);
+            world.has_rolled_back |= self.part().repeats.as_ref().is_some_and(|repeated| repeated != kept);
             *kept = self.template();
         }
     }

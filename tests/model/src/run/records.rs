@@ -8,18 +8,18 @@ use cdkd_core::error::TemplateLocation;
 use cdkd_core::protocol::journal::{self, Entry};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::provider::ProviderKind;
+use cdkd_core::references::deleted::DeletedResources;
 use cdkd_core::references::dependents::UntracedValue;
 use cdkd_core::references::export_state::{forget_superseded, lock_of};
 use cdkd_core::references::exports::{OutputEntries, OutputEntry, Published};
 use cdkd_core::references::extract::{RecordReferences, digest};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::imports::{RecordAction, Save, record_imports};
-use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::FoundValue;
 use cdkd_core::references::{origins, scan};
 use cdkd_core::run::steps::abort::{self, Keep};
 use cdkd_core::run::steps::begin::Begun;
-use cdkd_core::run::steps::clean_up::{take_back_held, withdraw_held};
+use cdkd_core::run::steps::clean_up::{republish_held, withdraw_held};
 use cdkd_core::run::steps::commit;
 use cdkd_core::run::steps::prepare::{PreparedStack, held};
 use cdkd_core::run::steps::publish::{self, Evaluation, StackEvaluation};
@@ -193,7 +193,7 @@ impl Run {
     }
 
     /// Takes the nested stack off the record again after a refusal.
-    pub(super) fn take_back_nested(
+    pub(super) fn roll_back_nested(
         &mut self,
         world: &mut World,
         switched: Option<Safeguard>,
@@ -320,7 +320,7 @@ impl Run {
         retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::from_records(records.own().map(|(_, record)| record)).mark(&mut deletes);
-        let doomed = RemovedResources::from_deletes(&deletes, &records.record);
+        let doomed = DeletedResources::from_deletes(&deletes, &records.record);
         let mut listing = OutputEntries::default();
         if let Some(name) = template.export {
             let there = if replaced.is_none() { state } else { None };
@@ -397,15 +397,15 @@ impl Run {
     }
 
     /// Restores the records as they were found, after a refusal.
-    pub(super) fn take_back(&mut self) {
+    pub(super) fn roll_back(&mut self) {
         if self.step() == Some(RunStep::WithdrawHeld) {
             let held = self.held();
-            return take_back_held(self.records_mut(), &held);
+            return republish_held(self.records_mut(), &held);
         }
         let found = contents(&self.memory.read);
         let begun = self.part().begun.clone();
         let Some(begun) = begun else { return };
-        let record_action = intent::take_back(self.records_mut(), &found, &begun);
+        let record_action = intent::roll_back(self.records_mut(), &found, &begun);
         self.memory.gone = record_action == RecordAction::Delete;
     }
 

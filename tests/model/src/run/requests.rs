@@ -78,10 +78,10 @@ impl Run {
             }
             Effect::Save { draft: Draft::Found, .. } => {
                 if self.memory.writes.is_none() {
-                    if let Some(left) = self.take_back_nested(world, switched) {
+                    if let Some(left) = self.roll_back_nested(world, switched) {
                         return left.err().map(Reply::Failed);
                     }
-                    self.take_back();
+                    self.roll_back();
                 }
                 let saved = Reply::Saved { changed: true, withdrawing: false };
                 return written(self.write(world, false, switched), || saved);
@@ -116,11 +116,11 @@ impl Run {
                 );
                 found.map_or_else(Reply::Failed, Reply::Scanned)
             }
-            Effect::FindDependents { producer, removed } => {
+            Effect::FindDependents { producer, deleted } => {
                 let records = self.scan(world, off(Safeguard::Scan))?;
                 let found = dependents::find(
                     &producer,
-                    &removed,
+                    &deleted,
                     records.iter().map(|(key, extract)| (key, Ok(extract))),
                 );
                 found.map_or_else(Reply::Failed, Reply::Dependents)

@@ -163,7 +163,7 @@ fn carry_out(
                     "Another operation is in progress.",
                 ));
             }
-            // As with RDS, an undo counts as no change while the new values are pending.
+            // As with RDS, a rollback counts as no change while the new values are pending.
             (Operation::Update, Operation::Update) => return Ok(Ended { identifier, error: None }),
             (_, Operation::Delete) if is_cancelled => {
                 let error = ("ResourceConflict".to_owned(), "The service is still at work.".to_owned());

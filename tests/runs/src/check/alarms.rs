@@ -26,7 +26,7 @@ impl Scene<'_> {
         let members = self.checker.members(run);
         let was_at_rest =
             |stack: &StackName| self.checker.is_settled(*stack) && !self.before.stack(*stack).has_journal;
-        // A role without permissions can undo nothing.
+        // A role without permissions can roll back nothing.
         let is_denied = self.changes.iter().any(|change| change.result == Err(Refusal::AccessDenied));
         if !intent.options.rollback || is_denied || !members.iter().all(was_at_rest) {
             return Ok(());

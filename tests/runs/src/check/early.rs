@@ -21,7 +21,7 @@ impl Scene<'_> {
             for create in &creates {
                 self.check_early_create(run, create)?;
             }
-            self.check_order_of_undo(run)?;
+            self.check_order_of_rollback(run)?;
             creates.dedup_by_key(|create| create.stack);
             let outcome =
                 |create: &EarlyCreate<'_>| if run.is_stopped { "stopped" } else { run.outcome(create.stack) };
@@ -94,7 +94,7 @@ impl Scene<'_> {
     }
 
     /// A run must not delete what it has created while a new resource of another stack names that, not even for a moment.
-    fn check_order_of_undo(&self, run: &Run) -> Checked {
+    fn check_order_of_rollback(&self, run: &Run) -> Checked {
         let creates = self.own_changes(run, Operation::Create);
         for delete in self.own_changes(run, Operation::Delete) {
             if creates.iter().all(|create| create.result != delete.result) {

@@ -60,7 +60,7 @@ impl Scene<'_> {
                 detail,
             );
         }
-        // An import comes before a read, and the two form a circle if a retired export names a resource that has moved.
+        // An import comes before a read, and the two form a cycle if a retired export names a resource that has moved.
         let is_own = |id: &String| self.before.stack(dependent).ids.values().any(|listed| listed == id);
         if self.checker.known(stack).holds.iter().any(is_own) {
             return Ok(());

@@ -7,7 +7,7 @@
 //! | `Ownership` | a stack changes what is not its own, or acts with another role; a dependency gets another owner, or an app prunes the stack of another |
 //! | `SuccessMeansTheTemplate` | resources, outputs, exports or the proxy stack differ from the template, a function is still being updated, an alias names a version with old values, a stack gets another version without its app, the wrong consumers or readers follow, a prune leaves a stack, a queue is recreated although it could move, or a half-destroyed stack counts as deployed |
 //! | `RolledBackMeansAsBefore` | a stack that is `rolledBack` or `notStarted` publishes other values, or a rollback changes something when it is repeated; after an alarm, the cloud or a stack differs in more than retained resources |
-//! | `FailedDeployIsUndone`, `RollbackReturnsToCompleteDeploy` | the law does not hold, or a rollback deletes an imported queue |
+//! | `FailedDeployIsRolledBack`, `RollbackReturnsToCompleteDeploy` | the law does not hold, or a rollback deletes an imported queue |
 //! | `GuardsHold` | a run gets around a rule, succeeds or deletes what it has not created although an alarm has gone off, or lets a lasting stack or resource expire; a refused adoption changes CloudFormation |
 //! | `LostRecordIsNoticed` | a deploy or destroy of a stack whose record is lost, or a destroy of its producer, succeeds or changes anything; a restore brings back another record |
 //! | `PlanIsAnUpperBound` | a resource is created, updated or deleted that the saved or the reviewed plan did not name, one is deleted that the dry run did not name, or an option that refuses a change is ignored |
@@ -17,11 +17,11 @@
 //!
 //! `past` remembers the picture that each run has left. A plain rollback has to go back to before the last deploy, and no further than
 //! to the last complete one. With `RUN~1`, the picture has to be the one before that run. The incomplete run of an app with another name
-//! counts as complete, because no app undoes the runs of another. For named stacks, so does one that has failed neither in them nor
+//! counts as complete, because no app rolls back the runs of another. For named stacks, so does one that has failed neither in them nor
 //! in their producers or consumers. A retained queue has to return.
 //!
-//! An update that AWS has reported as failed may have taken effect, and a later undo may return to the values before it.
-//! A second refusal excuses only the resource that it has hit, and a failed delete excuses no old resource. The undo is not checked if
+//! An update that AWS has reported as failed may have taken effect, and a later rollback may return to the values before it.
+//! A second refusal excuses only the resource that it has hit, and a failed delete excuses no old resource. The rollback is not checked if
 //! cdkd was denied a write to its own storage or to a proxy stack, unless the run reports `rolledBack`.
 //!
 //! `SameAppChangesNothing` is checked at the end of each history of the lifecycle whose published app deploys, and of each history of
@@ -31,7 +31,7 @@
 //! The checker tolerates these cases:
 //!
 //! - After `UnknownOutcome`, the simulation does what the page of that error says.
-//! - The properties of an imported resource are not compared with its template. If its first update is undone, properties with text
+//! - The properties of an imported resource are not compared with its template. If its first update is rolled back, properties with text
 //!   values need not return, but then the outcome has to be `failed`.
 //! - A dry run need not foresee a missing approval, because users approve its plan. A run that first finishes the calls of a dead run
 //!   may do more than that plan shows.
@@ -86,7 +86,7 @@ pub enum Invariant {
     SuccessMeansTheTemplate,
     RolledBackMeansAsBefore,
     /// After a failed deploy, the picture of a stack is the one before, whatever the run says.
-    FailedDeployIsUndone,
+    FailedDeployIsRolledBack,
     /// After a rollback, the picture is one that a complete deploy has left.
     RollbackReturnsToCompleteDeploy,
     PlanIsAnUpperBound,
@@ -372,7 +372,7 @@ impl Checker {
         scene.check_leaving()?;
         scene.check_plans()?;
         scene.check_alarms()?;
-        scene.check_undo()?;
+        scene.check_automatic_rollback()?;
         scene.check_rollback()?;
         scene.check_owners()?;
         scene.check_templates()?;

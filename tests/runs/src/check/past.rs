@@ -115,9 +115,9 @@ pub struct Reach<'a> {
     pub past: &'a Past,
     /// The numbers of the runs to whose pictures it may lead.
     pub targets: Range<usize>,
-    /// The deploys that may be the one to undo, the oldest first.
-    pub undone: Vec<&'a PastRun>,
-    /// Whether there certainly is a deploy to undo.
+    /// The deploys that may be the one to roll back, the oldest first.
+    pub rolled_back: Vec<&'a PastRun>,
+    /// Whether there certainly is a deploy to roll back.
     pub is_certain: bool,
 }
 
@@ -155,19 +155,19 @@ impl Past {
 
     fn reach_before(&self, name: &str) -> Reach<'_> {
         let Some(number) = self.runs.iter().position(|run| run.name == name) else {
-            return Reach { past: self, targets: 0..0, undone: Vec::new(), is_certain: false };
+            return Reach { past: self, targets: 0..0, rolled_back: Vec::new(), is_certain: false };
         };
 
         let run = &*self.runs[number];
         Reach {
             past: self,
             targets: number - 1..number,
-            undone: vec![run],
+            rolled_back: vec![run],
             is_certain: !run.changed.is_disjoint(&run.members),
         }
     }
 
-    /// A plain rollback undoes the last deploy, and goes back no further than to the last complete one before it.
+    /// A plain rollback reverses the last deploy, and goes back no further than to the last complete one before it.
     fn reach_of_last_deploy(&self, intent: &Intent) -> Reach<'_> {
         let named = intent.named_stacks();
         let is_meant = |run: &PastRun, stacks: &BTreeSet<StackName>| match &run.purpose {
@@ -187,7 +187,7 @@ impl Past {
         Reach {
             past: self,
             targets: first.unwrap_or_default()..end.unwrap_or_default().min(self.runs.len()),
-            undone: possible.iter().map(|number| &*self.runs[*number]).collect(),
+            rolled_back: possible.iter().map(|number| &*self.runs[*number]).collect(),
             is_certain: certain.is_some(),
         }
     }
@@ -229,7 +229,8 @@ impl<'a> Reach<'a> {
 
     /// Returns the stacks that the rollback may have.
     pub fn stacks(&self) -> BTreeSet<StackName> {
-        let is_related = |run: &&PastRun| self.undone.iter().any(|undone| undone.is_of_same_app(run));
+        let is_related =
+            |run: &&PastRun| self.rolled_back.iter().any(|rolled_back| rolled_back.is_of_same_app(run));
         self.later_runs().filter(is_related).flat_map(|run| run.members.iter().copied()).collect()
     }
 
@@ -360,7 +361,7 @@ impl Scene<'_> {
             return false;
         }
 
-        // Moves come before the turn of a stack, and an alarm may take them back.
+        // Moves come before the turn of a stack, and an alarm may roll them back.
         let may_move = run.intent.moves || self.before.stack(stack).is_moving;
         !self.is_calm()
             || matches!(run.intent.command, Command::Other | Command::Release)

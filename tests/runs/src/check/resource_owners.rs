@@ -65,7 +65,7 @@ impl Checker {
                     owners.extend(&intent.stacks);
                 }
 
-                // A run may take back what its stacks have left in AWS.
+                // A run may reuse what its stacks have left in AWS.
                 let was_own = self
                     .former_owners
                     .get(&resource.serial)
@@ -79,7 +79,7 @@ impl Checker {
                 let is_free = owners.is_empty() || is_unlisted && self.view.resources.contains_key(id);
                 if may_return && is_free && was_own {
                     owners.extend(&intent.stacks);
-                    // A follower takes back only what was its own.
+                    // A follower reuses only what was its own.
                     owners.extend(&self.former_owners[&resource.serial] & &members);
                 }
                 owners.extend(intent.adopted.get(id));
@@ -114,7 +114,7 @@ impl Checker {
                 if intent.kept.contains(id)
                     || is_kept_along
                     || is_named
-                    || run.has_left_remnant(id)
+                    || run.has_left_tainted(id)
                     || is_retained
                     || is_retained_now && is_replaced
                 {

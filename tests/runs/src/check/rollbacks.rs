@@ -35,7 +35,7 @@ impl Scene<'_> {
             format!("{deleted:?}")
         })?;
         if !run.has_succeeded()
-            || reach.undone.is_empty() && self.changes.iter().all(|change| change.actor.recovers)
+            || reach.rolled_back.is_empty() && self.changes.iter().all(|change| change.actor.recovers)
         {
             return Ok(());
         }
@@ -70,20 +70,20 @@ impl Scene<'_> {
         deletes.filter_map(|change| change.result.ok()).collect()
     }
 
-    /// Returns the stacks of a rollback, and those of the deploy that it undoes, unless others have had them since the target.
+    /// Returns the stacks of a rollback, and those of the deploy that it reverses, unless others have had them since the target.
     fn stacks_to_compare(&self, run: &Run, reach: &Reach<'_>, target: usize) -> BTreeSet<StackName> {
         let mut stacks = &run.intent.stacks | &run.intent.former;
-        let &[undone] = reach.undone.as_slice() else { return stacks };
+        let &[rolled_back] = reach.rolled_back.as_slice() else { return stacks };
         let named = run.intent.named_stacks();
         let later = &self.checker.past.runs[target + 1..];
 
         let is_foreign = |other: &PastRun| match other.purpose {
-            Purpose::Deploy { .. } => other.app != undone.app || other.purpose != undone.purpose,
+            Purpose::Deploy { .. } => other.app != rolled_back.app || other.purpose != rolled_back.purpose,
             Purpose::Rollback { is_named } => is_named,
             Purpose::Redeploy => false,
             Purpose::Other => true,
         };
-        for stack in undone.members.iter().filter(|stack| named.is_empty() || named.contains(stack)) {
+        for stack in rolled_back.members.iter().filter(|stack| named.is_empty() || named.contains(stack)) {
             if reach.is_certain
                 && !later.iter().any(|other| other.touched.contains(stack) && is_foreign(other))
             {
@@ -119,7 +119,7 @@ impl Scene<'_> {
                 (is.mark(), is.tags().get(TAG)) == (was.mark(), was.tags().get(TAG))
                     && (!is_literal || is.value() == was.value())
             });
-            // An import leaves a resource as it is, and a rollback does not take back that a stack has forgotten one.
+            // An import leaves a resource as it is, and a rollback does not change that a stack has forgotten one.
             let is_exempt = self.checker.adopted.contains(&was.serial)
                 || self.checker.known(stack).forgotten.contains_key(&path) && is.is_none();
             if !is_equal && !is_exempt {
@@ -154,15 +154,16 @@ impl Scene<'_> {
 /// Whether a rollback may land on what a run has left. Whoever names a run gets what was there before it, complete or not.
 fn is_target(rollback: &Run, reach: &Reach<'_>, run: &PastRun, stacks: &BTreeSet<StackName>) -> bool {
     let has_stack = |stacks: &BTreeSet<StackName>| !(&run.members | &run.changed).is_disjoint(stacks);
-    let is_related = has_stack(stacks) || reach.undone.iter().any(|undone| has_stack(&undone.members));
+    let is_related =
+        has_stack(stacks) || reach.rolled_back.iter().any(|rolled_back| has_stack(&rolled_back.members));
 
-    // An app never undoes the run of another one, which may have stacks that the first knows nothing of.
+    // An app never rolls back the run of another one, which may have stacks that the first knows nothing of.
     let is_of_other_app =
-        |undone: &&PastRun| run.app.is_some() && undone.app.is_some() && run.app != undone.app;
+        |rolled_back: &&PastRun| run.app.is_some() && rolled_back.app.is_some() && run.app != rolled_back.app;
     // For named stacks, the failure of an unrelated stack does not count.
     let named = &rollback.intent.named_stacks() & &run.members;
     let is_complete = run.completion != Completion::Incomplete
-        || reach.undone.iter().any(is_of_other_app)
+        || reach.rolled_back.iter().any(is_of_other_app)
         || !named.is_empty() && named.is_subset(&run.complete_for);
 
     rollback.intent.input["rollbackTo"] != "previous"

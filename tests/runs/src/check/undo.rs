@@ -1,5 +1,5 @@
 //! After a failed deploy, the picture of a stack is the one before, apart from new resources that are retained or cannot be deleted,
-//! and from what AWS cannot undo. A delete that fails never keeps an old resource from its old properties.
+//! and from what AWS cannot roll back. A delete that fails never keeps an old resource from its old properties.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ struct Setback<'a> {
     is_delete: bool,
 }
 
-/// An update that has taken effect, although AWS has reported its failure. If its run leaves it so, the next undo returns to the
+/// An update that has taken effect, although AWS has reported its failure. If its run leaves it so, the next rollback returns to the
 /// last values that AWS has confirmed, as that of CloudFormation does.
 pub struct FailedUpdate {
     confirmed: Resource,
@@ -72,13 +72,13 @@ impl Scene<'_> {
     }
 
     fn is_as_before(&self, is: &Resource, was: &Resource) -> bool {
-        let is_undone =
+        let is_rolled_back =
             |update: &FailedUpdate| looks_like(&update.left, was) && looks_like(is, &update.confirmed);
 
-        looks_like(is, was) || self.checker.failed_updates.iter().any(is_undone)
+        looks_like(is, was) || self.checker.failed_updates.iter().any(is_rolled_back)
     }
 
-    pub(super) fn check_undo(&self) -> Checked {
+    pub(super) fn check_automatic_rollback(&self) -> Checked {
         for stack in STACKS {
             let &[run] = self.runs_of(stack).as_slice() else { continue };
             let intent = &run.intent;
@@ -89,19 +89,19 @@ impl Scene<'_> {
 
             let has_failed = is_deploy && intent.options.rollback && run.failure.is_some() && !is_denied;
 
-            if has_failed && !has_published(run, stack) || claims_undo(run, stack) {
-                self.check_stack_is_undone(run, stack)?;
+            if has_failed && !has_published(run, stack) || claims_rollback(run, stack) {
+                self.check_stack_is_rolled_back(run, stack)?;
             }
         }
         Ok(())
     }
 
-    fn check_stack_is_undone(&self, run: &Run, stack: StackName) -> Checked {
-        let law = |what| (Invariant::FailedDeployIsUndone, what);
+    fn check_stack_is_rolled_back(&self, run: &Run, stack: StackName) -> Checked {
+        let law = |what| (Invariant::FailedDeployIsRolledBack, what);
         let setbacks = self.setbacks();
-        // One setback is the cause of the failure. Only another one can have hit the undo.
+        // One setback is the cause of the failure. Only another one can have hit the rollback.
         let is_called_off = run.intent.has_alarm || self.faults.iter().any(Incident::is_cancellation);
-        let is_disturbed = setbacks.len() + usize::from(is_called_off) > 1 && !claims_undo(run, stack);
+        let is_disturbed = setbacks.len() + usize::from(is_called_off) > 1 && !claims_rollback(run, stack);
 
         for (id, first) in self.first_calls(run, stack) {
             let is = self.after.resources.get(id);
@@ -155,7 +155,7 @@ fn has_published(run: &Run, stack: StackName) -> bool {
 }
 
 /// Whether a run says that a stack is as before. Then no setback is an excuse.
-fn claims_undo(run: &Run, stack: StackName) -> bool {
+fn claims_rollback(run: &Run, stack: StackName) -> bool {
     ["rolledBack", "notStarted"].contains(&run.outcome(stack))
 }
 

@@ -15,7 +15,7 @@
 //! | deploys any stacks, or a saved plan | moves, `recreate`, following, retirement, parameters, tags, roles, proxy stacks, resources to take over, the options that refuse, the input of a terminal, pruning, empty stacks, an expiry, the name of another app, an alarm during or after the apply |
 //! | rolls back, or lets stacks expire | the same rollback once more |
 //! | sets a rule of the installation | a review function that refuses every plan, or those that create a queue |
-//! | redeploys, destroys, adopts or releases stacks | resources to forget or to retain, an approval that nobody gives, the id of another plan; an interrupted adoption may be undone, and must then leave the stacks as they were |
+//! | redeploys, destroys, adopts or releases stacks | resources to forget or to retain, an approval that nobody gives, the id of another plan; an interrupted adoption may be rolled back, and must then leave the stacks as they were |
 //! | scrubs, collects garbage, accepts drift, rebuilds the indexes or unlocks | |
 //! | rotates the password and reverts the drift, as the last step | faults in the first revert |
 //! | lets CloudFormation deploy a stack or import exports, or lets the cdkd command line tool deploy | a secret in plain text in the tool's record |
@@ -608,8 +608,8 @@ impl Generator {
     }
 
     fn adopt(&mut self, stacks: Vec<StackName>) -> Adopt {
-        let is_undone = self.features.contains(&Feature::Release);
-        Adopt { stacks, needs_approval: false, is_undone, is_planned: self.has(Feature::Plans, 60) }
+        let is_rolled_back = self.features.contains(&Feature::Release);
+        Adopt { stacks, needs_approval: false, is_rolled_back, is_planned: self.has(Feature::Plans, 60) }
     }
 
     fn destroy(&mut self, stack: StackName) -> Destroy {

@@ -1,4 +1,4 @@
-//! Plays the undoing of adoptions that were interrupted.
+//! Plays the rollback of adoptions that were interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl Player<'_> {
     }
 
     /// Releases the stacks that an adoption has changed, and that CloudFormation still has. They must be as they were `before`.
-    pub(super) async fn undo_adoption(
+    pub(super) async fn roll_back_adoption(
         &mut self,
         adoption: &Intent,
         before: &BTreeMap<String, Settings>,

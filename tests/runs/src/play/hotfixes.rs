@@ -19,7 +19,7 @@ const NOT_SHOWN: &str = "(not shown)";
 const OTHER_PROPERTY: &str = "ReceiveMessageWaitTimeSeconds";
 
 impl Player<'_> {
-    /// Plans a deploy while the hotfixes are live. They are taken back afterwards, because the checker compares queues with templates.
+    /// Plans a deploy while the hotfixes are live. They are reverted afterwards, because the checker compares queues with templates.
     pub(super) async fn plan_over_hotfixes(&mut self, intent: &Intent) -> Result<(), Violation> {
         if intent.command != Command::Deploy || !self.checker.is_at_rest() {
             return Ok(());

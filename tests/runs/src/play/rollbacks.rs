@@ -69,9 +69,11 @@ impl Player<'_> {
     async fn report(&self, intent: Intent) -> Result<(), Violation> {
         self.account.faults.take();
         let run = Run::execute(intent).await;
-        let is_undone = self.undone_by_alarm.get(run.intent.input["rollbackTo"].as_str().unwrap_or_default());
+        let is_rolled_back =
+            self.rolled_back_by_alarm.get(run.intent.input["rollbackTo"].as_str().unwrap_or_default());
         let has_changed = !self.account.cloud.borrow().changes.is_empty();
-        if has_changed || is_undone.is_some_and(|is_undone| *is_undone != run.has_succeeded()) {
+        if has_changed || is_rolled_back.is_some_and(|is_rolled_back| *is_rolled_back != run.has_succeeded())
+        {
             let what = "the report after an alarm is wrong";
             return Err(Violation::new(
                 Invariant::RolledBackMeansAsBefore,
@@ -129,12 +131,12 @@ impl Player<'_> {
             if run.failure.as_ref().is_some_and(|failure| failure.code == "AlarmTriggered") {
                 let is_as_before =
                     |outcome: &String| ["rolledBack", "notStarted", "unchanged"].contains(&outcome.as_str());
-                let is_undone = run.outcomes.values().all(is_as_before);
+                let is_rolled_back = run.outcomes.values().all(is_as_before);
                 // What an earlier run has left half done may keep the report from succeeding.
-                if !is_undone
+                if !is_rolled_back
                     || runs.len() == 1 && run.outcomes.keys().all(|name| self.checker.is_plain(*name))
                 {
-                    self.undone_by_alarm.insert(format!("{}~1", run.name()), is_undone);
+                    self.rolled_back_by_alarm.insert(format!("{}~1", run.name()), is_rolled_back);
                 }
             }
             // A saved plan keeps its expiry, and so does a stack that is renamed.

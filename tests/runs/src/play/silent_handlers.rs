@@ -1,4 +1,4 @@
-//! A handler stays silent, somebody cancels the deploy, and the handler finishes its update after the undo. The next deploy of the old
+//! A handler stays silent, somebody cancels the deploy, and the handler finishes its update after the rollback. The next deploy of the old
 //! app has to send the old properties again.
 
 use std::collections::BTreeMap;
@@ -57,7 +57,11 @@ impl Player<'_> {
         let after = self.custom_resources();
         if run.has_succeeded() && before.iter().any(|(id, old)| after.get(id).is_some_and(|now| now != old)) {
             let detail = format!("{before:?} became {after:?}");
-            return Err(Violation::new(Invariant::FailedDeployIsUndone, "a late update stays live", &detail));
+            return Err(Violation::new(
+                Invariant::FailedDeployIsRolledBack,
+                "a late update stays live",
+                &detail,
+            ));
         }
         *self.coverage.ends.entry("a late update of a handler".to_owned()).or_default() += 1;
         Ok(())

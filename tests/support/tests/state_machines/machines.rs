@@ -32,14 +32,14 @@ impl Machines {
         let trust = json!({"Version": "2012-10-17", "Statement": [
             {"Effect": "Allow", "Principal": services, "Action": "sts:AssumeRole"}
         ]});
-        let rights = json!({"Version": "2012-10-17", "Statement": [
+        let permissions = json!({"Version": "2012-10-17", "Statement": [
             {"Effect": "Allow", "Action": ["lambda:InvokeFunction", "states:StartExecution", "states:SendTaskSuccess"], "Resource": "*"},
             {"Effect": "Allow", "Action": "states:DescribeExecution", "Resource": "*"}
         ]});
         let trust = trust.to_string();
-        let rights = rights.to_string();
+        let permissions = permissions.to_string();
         api.query(Query::Iam, "CreateRole", &[("RoleName", "stub"), ("AssumeRolePolicyDocument", &trust)])?;
-        let policy = [("RoleName", "stub"), ("PolicyName", "invoke"), ("PolicyDocument", &rights)];
+        let policy = [("RoleName", "stub"), ("PolicyName", "invoke"), ("PolicyDocument", &permissions)];
         api.query(Query::Iam, "PutRolePolicy", &policy)?;
         for (name, definition) in [
             ("deploy", include_str!("../../../../statemachine/deploy.asl.json")),

@@ -154,7 +154,7 @@ impl Installation {
         let of_runs = api.list_objects(self.aws.runs_bucket(), "runs/")?;
         let mut count = of_runs
             .iter()
-            .filter(|place| place.contains("/Busy") && !place.ends_with("/progress.json"))
+            .filter(|object_key| object_key.contains("/Busy") && !object_key.ends_with("/progress.json"))
             .count();
 
         for folder in ["cdkd/Busy", "cdkd-templates/cdkd/Busy"] {

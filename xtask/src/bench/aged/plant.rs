@@ -21,7 +21,7 @@ const DAY: i64 = 24 * 60 * 60 * 1000;
 const AGE: i64 = 365 * DAY;
 /// How long the documents of a run stay in the runs bucket.
 const RUN_RETENTION: i64 = 14 * DAY;
-/// One in so many deploys has failed and was undone.
+/// One in so many deploys has failed and was rolled back.
 const FAILS_EVERY: usize = 20;
 
 type Result<T> = std::result::Result<T, String>;
@@ -45,16 +45,16 @@ pub fn deploys(aws: &LocalAws) -> Result<()> {
 
 /// Adds old versions of about `bytes` each to the record of a stack. Each has a further output with many short texts.
 pub fn large_versions(aws: &LocalAws, stack: &str, count: usize, bytes: usize) -> Result<()> {
-    let place = key(stack)?.state(PREFIX);
-    let current = get(aws, &place)?;
+    let object_key = key(stack)?.state(PREFIX);
+    let current = get(aws, &object_key)?;
     let mut record: Value = serde_json::from_slice(&current).map_err(|error| error.to_string())?;
 
     for version in 0..count {
         let texts: Vec<String> = (0..bytes / 100).map(|text| format!("{version:048}{text:049}")).collect();
         record["outputs"]["Large"] = json!(texts);
-        put(aws, &place, record.to_string().as_bytes())?;
+        put(aws, &object_key, record.to_string().as_bytes())?;
     }
-    put(aws, &place, &current)
+    put(aws, &object_key, &current)
 }
 
 /// An app with the documents of its real deploys.
@@ -83,15 +83,16 @@ impl<'a> PlantedApp<'a> {
         };
         let run = log.run_of(first).ok_or("a deploy is not in the log")?;
 
-        let busy_entry: StoredEntry = serde_json::from_slice(&get(aws, &last.place(&busy, PREFIX))?)
+        let busy_entry: StoredEntry = serde_json::from_slice(&get(aws, &last.object_key(&busy, PREFIX))?)
             .map_err(|error| error.to_string())?;
         let revision = busy_entry.entry.revision.as_ref().ok_or("a deploy has no revision")?;
         Ok(Self {
             aws,
             number,
             run,
-            summary: serde_json::from_slice(&get(aws, &run.place)?).map_err(|error| error.to_string())?,
-            quiet_entry: get(aws, &first.place(&quiet, PREFIX))?,
+            summary: serde_json::from_slice(&get(aws, &run.object_key)?)
+                .map_err(|error| error.to_string())?,
+            quiet_entry: get(aws, &first.object_key(&quiet, PREFIX))?,
             record: get(aws, &busy.state(PREFIX))?,
             revision: get(aws, &busy.revision(PREFIX, revision))?,
             busy_entry,
@@ -118,7 +119,7 @@ impl<'a> PlantedApp<'a> {
             put(self.aws, &self.busy.state(PREFIX), &self.record)?;
             put(self.aws, &self.busy.state(PREFIX), &self.record)?;
             if deploy == 0 {
-                put(self.aws, &entry.place(&self.quiet, PREFIX), &self.quiet_entry)?;
+                put(self.aws, &entry.object_key(&self.quiet, PREFIX), &self.quiet_entry)?;
             }
             if count - deploy <= KEPT_REVISIONS {
                 self.plant_history(&entry, &revision, has_failed)?;
@@ -158,7 +159,7 @@ impl<'a> PlantedApp<'a> {
             owner,
             run: entry.run.clone(),
         };
-        put(self.aws, &key.place(PREFIX), summary.to_string().as_bytes())?;
+        put(self.aws, &key.object_key(PREFIX), summary.to_string().as_bytes())?;
         if !has_failed {
             put(
                 self.aws,
@@ -175,18 +176,18 @@ impl<'a> PlantedApp<'a> {
             put(self.aws, &self.busy.revision(PREFIX, &digest), revision)?;
         }
 
-        let mut stored = StoredEntry { is_undone: has_failed, ..self.busy_entry.clone() };
+        let mut stored = StoredEntry { is_rolled_back: has_failed, ..self.busy_entry.clone() };
         stored.entry.revision = Some(digest);
-        put(self.aws, &key.place(&self.busy, PREFIX), &format::write(&stored))
+        put(self.aws, &key.object_key(&self.busy, PREFIX), &format::write(&stored))
     }
 
     fn plant_documents_of_run(&self, name: &str) -> Result<()> {
         let api = self.aws.api();
         let bucket = self.aws.runs_bucket();
 
-        for place in api.list_objects(bucket, &format!("runs/{}/", self.run.name))? {
-            let body = api.get_object(bucket, &place)?.unwrap_or_default();
-            api.put_object(bucket, &place.replace(&self.run.name, name), &body)?;
+        for object_key in api.list_objects(bucket, &format!("runs/{}/", self.run.name))? {
+            let body = api.get_object(bucket, &object_key)?.unwrap_or_default();
+            api.put_object(bucket, &object_key.replace(&self.run.name, name), &body)?;
         }
         Ok(())
     }
@@ -200,11 +201,11 @@ fn key(stack: &str) -> Result<RecordKey> {
     RecordKey::parse(stack, REGION).map_err(|error| error.to_string())
 }
 
-fn get(aws: &LocalAws, place: &str) -> Result<Vec<u8>> {
-    aws.api().get_object(aws.state_bucket(), place)?.ok_or_else(|| format!("there is no `{place}`"))
+fn get(aws: &LocalAws, object_key: &str) -> Result<Vec<u8>> {
+    aws.api().get_object(aws.state_bucket(), object_key)?.ok_or_else(|| format!("there is no `{object_key}`"))
 }
 
-fn put(aws: &LocalAws, place: &str, body: &[u8]) -> Result<()> {
-    aws.api().put_object(aws.state_bucket(), place, body)?;
+fn put(aws: &LocalAws, object_key: &str, body: &[u8]) -> Result<()> {
+    aws.api().put_object(aws.state_bucket(), object_key, body)?;
     Ok(())
 }

@@ -110,7 +110,7 @@ fn seconds_until_restored(
     let restored = wait_until(|| Ok(answers(old)? && is_updated(aws, function)?));
     let seconds = began.elapsed().as_secs_f64();
 
-    // The undo of the table waits for the end of its update.
+    // The rollback of the table waits for the end of its update.
     end_delays(api)?;
     let status = cancel.wait().map_err(|error| format!("cdkdctl: {error}"))?;
     let table = api.json(Json::DynamoDb, "DescribeTable", &json!({ "TableName": id("Table")? }))?;

@@ -105,7 +105,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
     Ok(rows)
 }
 
-/// Undoes the last change of code, which has taken `seconds`. The change is deployed again each time.
+/// Rolls back the last change of code, which has taken `seconds`. The change is deployed again each time.
 fn going_back(aws: &LocalAws, folder: &Path, seconds: f64) -> Result<Row, String> {
     let stack = format!("Cdkd-{}", CODE.id);
     let last = folder.join(format!("Cdkd-{}-{}", CODE.id, DEPLOYS - 1));

@@ -373,9 +373,9 @@ fn function(all: &mut Value, id: &str) {
         json!({ "AssumeRolePolicyDocument": trust("lambda.amazonaws.com"), "ManagedPolicyArns": [basic] });
     add(all, format!("{id}Role"), "AWS::IAM::Role", role);
     let actions = json!(["dynamodb:*", "sqs:*"]);
-    let rights = document(&json!({ "Effect": "Allow", "Action": actions, "Resource": "*" }));
+    let permissions = document(&json!({ "Effect": "Allow", "Action": actions, "Resource": "*" }));
     let policy = json!({
-        "PolicyName": format!("{id}Policy"), "PolicyDocument": rights, "Roles": [reference(&format!("{id}Role"))],
+        "PolicyName": format!("{id}Policy"), "PolicyDocument": permissions, "Roles": [reference(&format!("{id}Role"))],
     });
     add(all, format!("{id}Policy"), "AWS::IAM::Policy", policy);
     let properties = json!({

@@ -12,7 +12,7 @@ use crate::bench::app::App;
 use crate::bench::{Row, local_aws, median, model_durations};
 
 const RUNS: u32 = 3;
-/// The seconds that the undo may need beyond a deploy of the old code.
+/// The seconds that the rollback may need beyond a deploy of the old code.
 const MARGIN: f64 = 2.0;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_mins(10);

@@ -7,7 +7,7 @@ use cdkd_core::name::{ExportName, RecordKey, Region};
 use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::references::proxy::{Proxy, is_proxy};
 use cdkd_core::references::scan::Consumer;
-use cdkd_core::references::unadopted::Remains;
+use cdkd_core::references::unadopted::UnadoptedResources;
 use cdkd_core::run::Run;
 use cdkd_core::state::Record;
 use cdkd_core::template::for_cloudformation::is_retained;
@@ -59,7 +59,8 @@ impl CloudFormation {
             let message = format!("the state of `{stack_id}` was removed from cdkd during its adoption");
             return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
         };
-        let remains = Remains::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
+        let unadopted =
+            UnadoptedResources::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
         if stack.enable_termination_protection().unwrap_or_default() {
             let off = self.driver(region, stack_id).set_termination_protection(false).await;
             off.map_err(|failure| {
@@ -88,7 +89,7 @@ impl CloudFormation {
             let consumers = Vec::from_iter(consumers).join(", ");
             return Ok(StackProgress::Imported(format!("{consumers} from `{}`", key.stack)));
         }
-        if !proxy.is_empty() || !remains.is_empty() {
+        if !proxy.is_empty() || !unadopted.is_empty() {
             if !updated.insert(stack_id.to_owned()) {
                 let message = format!(
                     "cdkd has adopted the resources of {key}, but could not reduce its CloudFormation stack to a proxy stack, \
@@ -101,7 +102,7 @@ impl CloudFormation {
             for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }
-            return self.shrink(run, &key, &remains.add_to(proxy.template(&self.settings.prefix))).await;
+            return self.shrink(run, &key, &unadopted.add_to(proxy.template(&self.settings.prefix))).await;
         }
         let deleted = self.driver(region, stack_id).delete().await;
         deleted.map_err(|failure| failure.into_error(&format!("delete the stack `{stack_id}`")))?;

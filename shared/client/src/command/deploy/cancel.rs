@@ -54,7 +54,7 @@ impl Running {
         format!("`{}` ({kind} of {stacks}{waits})", self.name())
     }
 
-    /// Whether the run has nothing that it could undo.
+    /// Whether the run has nothing that it could roll back.
     fn is_only_stopped(&self) -> bool {
         !self.has_begun || self.execution.machine == Machine::Destroy
     }
@@ -204,7 +204,7 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
     })
 }
 
-/// Returns how the stacks are undone that had finished before a deploy was cancelled.
+/// Returns how the stacks are rolled back that had finished before a deploy was cancelled.
 fn way_back(run: &Running, ended: &Ended) -> Option<WayBack> {
     let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
     if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
@@ -217,7 +217,7 @@ fn way_back(run: &Running, ended: &Ended) -> Option<WayBack> {
         .then(|| WayBack::Rollback { stacks: stacks.into_iter().collect(), before: run.name().to_owned() })
 }
 
-/// Says what the run has left, and how to undo the stacks that had finished.
+/// Says what the run has left, and how to roll back the stacks that had finished.
 async fn conclude(
     client: &Client,
     run: &Running,

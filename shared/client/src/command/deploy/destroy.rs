@@ -14,7 +14,7 @@ use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::documents::constructs::Constructs;
 use cdkd_core::run::queue::order;
 use cdkd_core::stack_plan::removal::losses::deletes_data;
-use cdkd_core::stack_plan::view::{Around, view};
+use cdkd_core::stack_plan::view::{ViewContext, view};
 use cdkd_core::stack_plan::{self, Retained};
 use cdkd_core::state::Record;
 use cdkd_core::template::DeletionPolicy;
@@ -443,8 +443,8 @@ impl Destroy {
             .iter()
             .filter_map(|resource| Some((resource.address().clone(), resource.path.clone()?)))
             .collect();
-        let shown = view(&plan, &Around { paths, ..Around::default() });
-        if shown.rights.is_empty() {
+        let shown = view(&plan, &ViewContext { paths, ..ViewContext::default() });
+        if shown.permissions.is_empty() {
             return Vec::new();
         }
         security(&[shown]).trim_end().lines().map(|line| format!("  {line}")).collect()

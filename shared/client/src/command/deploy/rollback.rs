@@ -225,7 +225,7 @@ impl Rollback {
     }
 }
 
-/// Refuses to undo the last deploy under a name if it has no stack of the app. A variable may have turned the app into a preview.
+/// Refuses to roll back the last deploy under a name if it has no stack of the app. A variable may have turned the app into a preview.
 async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Result<()> {
     let Deployed { client, config, .. } = deployed;
     // A rollback has to work without the source code.

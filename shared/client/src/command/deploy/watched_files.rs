@@ -199,7 +199,7 @@ impl WatchedFiles {
             let is_included = is_in_match || pattern.matches(&path);
             let is_link = path.is_symlink();
 
-            // Links to folders are followed only where the pattern names them, because they may form a circle.
+            // Links to folders are followed only where the pattern names them, because they may form a cycle.
             if path.is_dir() && (!is_link || path == *base) {
                 let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
                 paths.extend(

@@ -10,7 +10,7 @@ use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::documents::adoption::{UNFINISHED_STACKS, how_to_undo};
+use cdkd_core::run::documents::adoption::{UNFINISHED_STACKS, how_to_roll_back};
 use cdkd_core::template::for_cloudformation::texts::outside_ascii;
 use clap::Args;
 use serde_json::json;
@@ -69,7 +69,7 @@ impl Adopt {
                 Ok(()) => {}
                 // A dry run lists the obstacles of all regions.
                 Err(error) if self.dry_run => obstacles.push(error),
-                Err(error) => return Err(add_undo_hint(error, &client, &stacks).await),
+                Err(error) => return Err(add_rollback_hint(error, &client, &stacks).await),
             }
         }
         let last = obstacles.pop();
@@ -134,8 +134,8 @@ fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
     texts.into_iter().take_while(fits).collect()
 }
 
-/// Adds to an error how to undo the adoption, if it has begun to change any of the stacks.
-async fn add_undo_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
+/// Adds to an error how to roll back the adoption, if it has begun to change any of the stacks.
+async fn add_rollback_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
     if error.details.contains_key(UNFINISHED_STACKS) {
         return error;
     }
@@ -152,7 +152,7 @@ async fn add_undo_hint(error: Error, client: &Client, stacks: &NamedStacks) -> E
     }
 
     let retry_hint = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
-    error.hint(format!("{retry_hint}; {}", how_to_undo(unfinished.iter().map(String::as_str), region)))
+    error.hint(format!("{retry_hint}; {}", how_to_roll_back(unfinished.iter().map(String::as_str), region)))
 }
 
 /// Who agrees to a run without an app.

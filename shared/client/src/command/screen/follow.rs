@@ -215,7 +215,7 @@ async fn follow_as(
             if let Some(found) = earlier.take_if(|found| found.is_finished()) {
                 work.estimates = found.await.unwrap_or_default();
             }
-            // Without the right to read the progress, the run is followed all the same.
+            // Without the permission to read the progress, the run is followed all the same.
             let found = progress(client, &folder, &mut work).await.unwrap_or_default();
             if found.is_empty() && began.elapsed() > USUAL_START {
                 work.note_wait(client, &folder).await;
@@ -329,7 +329,7 @@ fn note_on_alarms(config: &Value) -> Option<String> {
         .then(|| format!("after making its changes, the deploy monitors its rollback alarms for {time}"))
 }
 
-/// Returns the warnings that a run has written down before its first change, once it has. They name what an alarm cannot undo.
+/// Returns the warnings that a run has written down before its first change, once it has. They name what an alarm cannot roll back.
 async fn warnings_of_plan(client: &Client, folder: &str) -> Result<Option<Vec<String>>> {
     let Some(document) = client.document(&format!("{folder}/prepared.json")).await? else { return Ok(None) };
     let stacks = serde_json::from_slice::<Prepared>(&document).map(|prepared| prepared.stacks);
@@ -409,7 +409,7 @@ struct RunView {
     stacks: Option<Vec<String>>,
     /// What has yet to be said about the run as a whole.
     notes: Vec<String>,
-    /// Whether the run watches alarms, and has not said yet what they cannot undo.
+    /// Whether the run watches alarms, and has not said yet what they cannot roll back.
     awaits_warnings: bool,
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,

@@ -81,7 +81,7 @@ async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bo
         terminal.announce(&format!(
             "warning: the run may still be queued, and start later: {}; to remove it, run {}",
             error.message,
-            NextCommand::cancel(execution)
+            NextCommand::cancel(Some(execution))
         ));
         false
     })
@@ -111,16 +111,16 @@ async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal
         return Err(goes_on());
     }
 
-    let can_undo = execution.contains(":cdkd-deploy:");
-    let undo = if can_undo { "cancel and roll back (c), " } else { "" };
+    let can_roll_back = execution.contains(":cdkd-deploy:");
+    let rollback = if can_roll_back { "cancel and roll back (c), " } else { "" };
     match terminal
         .ask(&format!(
-            "Stop the run without a rollback (s), {undo}leave it running (l, Ctrl-C), or wait (Enter)? "
+            "Stop the run without a rollback (s), {rollback}leave it running (l, Ctrl-C), or wait (Enter)? "
         ))?
         .as_str()
     {
         "s" => client.stop(execution).await,
-        "c" if can_undo => client.cancel(execution).await,
+        "c" if can_roll_back => client.cancel(execution).await,
         "l" => Err(goes_on()),
         _ => {
             interrupts.catch_again();

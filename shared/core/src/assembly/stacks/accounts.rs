@@ -189,9 +189,9 @@ fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
     let position = |account: &Account| runs.iter().position(|run| run.account == *account);
     let needs: Dependencies =
         runs.iter().map(|run| run.needs.iter().filter_map(position).collect()).enumerate().collect();
-    let order = sort_into_levels(&needs, &(0..runs.len()).collect()).map_err(|circle| {
+    let order = sort_into_levels(&needs, &(0..runs.len()).collect()).map_err(|cycle| {
         let names: Vec<&str> =
-            circle.iter().filter_map(|n| runs.get(*n)).map(|run| run.account.as_str()).collect();
+            cycle.iter().filter_map(|n| runs.get(*n)).map(|run| run.account.as_str()).collect();
         Error::new(
             Code::CircularDependency,
             format!(

@@ -24,8 +24,8 @@ pub(crate) struct DeployOrder {
     pub dependencies: Dependencies,
 }
 
-/// Adds dependencies, each as a node and the one on which it depends. Leaves out those that would close a circle.
-pub(super) fn add_without_circles(dependencies: &mut Dependencies, more: Vec<(usize, usize)>) {
+/// Adds dependencies, each as a node and the one on which it depends. Leaves out those that would close a cycle.
+pub(super) fn add_without_cycles(dependencies: &mut Dependencies, more: Vec<(usize, usize)>) {
     for (node, dependency) in more {
         let direct = |node: &usize| dependencies.get(node).into_iter().flatten().copied().collect();
         if !reachable([dependency], direct).contains(&node) {
@@ -37,7 +37,7 @@ pub(super) fn add_without_circles(dependencies: &mut Dependencies, more: Vec<(us
 /// Sorts the nodes `kept` into levels. A dependency on a node that is not kept is replaced by the
 /// dependencies of that node.
 ///
-/// If nodes depend on each other in a circle, the error contains them in order, with the first one again at
+/// If nodes depend on each other in a cycle, the error contains them in order, with the first one again at
 /// the end.
 pub(super) fn sort_into_levels(
     dependencies: &Dependencies,
@@ -86,7 +86,7 @@ fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> De
     kept.iter().map(among_kept).collect()
 }
 
-/// Sorts the nodes so that each comes after its dependencies. The error is a circle, as in
+/// Sorts the nodes so that each comes after its dependencies. The error is a cycle, as in
 /// [`sort_into_levels`].
 fn topological_order(dependencies: &Dependencies) -> Result<Vec<usize>, Vec<usize>> {
     let nodes: Vec<usize> = dependencies.keys().copied().collect();
@@ -193,7 +193,7 @@ mod tests {
             (&[(0, 1), (1, 2), (2, 3)], &[0, 3], "3|0<3"),
             (&[(0, 1), (1, 2), (0, 3), (3, 2)], &[0, 2, 3], "2|3<2|0<3"),
             (&[(0, 1), (2, 1)], &[0, 2], "0 2"),
-            // A circle of nodes that are left out does not matter, nor does one that leads back through them
+            // A cycle of nodes that are left out does not matter, nor does one that leads back through them
             // to the node itself.
             (&[(0, 1), (1, 2), (2, 1), (2, 3), (1, 0)], &[0, 3], "3|0<3"),
         ];
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_returned_with_its_nodes_in_order() {
+    fn a_cycle_is_returned_with_its_nodes_in_order() {
         assert_eq!(order_of_all(&[(0, 1), (1, 2), (2, 1), (3, 0)], 4), Err(vec![1, 2, 1]));
         assert_eq!(order_of_all(&[(0, 0)], 1), Err(vec![0, 0]));
         let through = sort_into_levels(&dependencies(&[(0, 1), (1, 2), (2, 0)], 3), &[0, 2].into());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::glob::glob_matches;
-use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use super::order::{Dependencies, add_without_cycles, sort_into_levels};
 use super::selection::MAX_LISTED;
 use crate::address::StackPath;
 use crate::assembly::input::StackValues;
@@ -227,8 +227,8 @@ impl StackSelector {
     ///
     /// Fails with `CircularDependency` or `InvalidAssembly`.
     pub fn finish(&self) -> Result<Vec<StackToDeploy>> {
-        let order = sort_into_levels(&self.dependencies(), &self.selected).map_err(|circle| {
-            let names: Vec<String> = circle.iter().map(|n| self.label(*n)).collect();
+        let order = sort_into_levels(&self.dependencies(), &self.selected).map_err(|cycle| {
+            let names: Vec<String> = cycle.iter().map(|n| self.label(*n)).collect();
             Error::new(
                 Code::CircularDependency,
                 format!("stacks depend on each other in a cycle: {}", names.join(" → ")),
@@ -301,7 +301,7 @@ impl StackSelector {
                 .or_default()
                 .extend(imported.chain(read).filter(|dependency| *dependency != n));
         }
-        add_without_circles(&mut dependencies, self.parameter_reads(&keys));
+        add_without_cycles(&mut dependencies, self.parameter_reads(&keys));
         dependencies
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
-use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use super::order::{Dependencies, add_without_cycles, sort_into_levels};
 use super::select::AppExport;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::input::{DeployInput, StackValues};
@@ -110,7 +110,7 @@ impl Selection {
     }
 
     /// Adds stacks of other assemblies. `producers` says from which stacks each one imports. These dependencies count where they
-    /// concern an added stack, unless they would close a circle.
+    /// concern an added stack, unless they would close a cycle.
     ///
     /// Never fails in practice, as [`Self::leave_out`].
     pub fn add(
@@ -123,7 +123,7 @@ impl Selection {
         self.order_from(first, producers)
     }
 
-    /// Lets stacks wait for these others, unless that would close a circle.
+    /// Lets stacks wait for these others, unless that would close a cycle.
     pub fn order(&mut self, producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>) -> Result<()> {
         self.order_from(0, producers)
     }
@@ -142,7 +142,7 @@ impl Selection {
                 producers.get(&stack.key()).into_iter().flatten().filter_map(|key| positions.get(key));
             more.extend(needs.filter(|need| n >= first || **need >= first).map(|need| (n, *need)));
         }
-        add_without_circles(&mut dependencies, more);
+        add_without_cycles(&mut dependencies, more);
         self.sort(&dependencies, &(0..self.stacks.len()).collect())
     }
 
@@ -160,7 +160,7 @@ impl Selection {
     /// Removes the stacks for which `out` returns true. A stack that depends on one of them now depends on
     /// the dependencies of the removed one.
     ///
-    /// Never fails in practice, because removing stacks cannot create a circle.
+    /// Never fails in practice, because removing stacks cannot create a cycle.
     pub fn leave_out(&mut self, out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
         let kept = self.stacks.iter().enumerate().filter(|(_, stack)| !out(stack)).map(|(n, _)| n).collect();
         self.sort(&self.dependencies().1, &kept)
@@ -323,7 +323,7 @@ impl SelectedStack {
             "synthesize with `DefaultStackSynthesizer`: remove `LegacyStackSynthesizer` and the context \
              value `aws-cdk:newStyleStackSynthesis: false` from the app",
         )
-        .place(&TemplateLocation::stack(self.name.as_str()))
+        .location(&TemplateLocation::stack(self.name.as_str()))
         .detail("assets", legacy))
     }
 }

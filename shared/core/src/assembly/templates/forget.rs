@@ -152,10 +152,10 @@ impl Forgotten<'_> {
         if !self.has(logical_id) {
             return Ok(None);
         }
-        let place = self.path.join(logical_id);
+        let location = self.path.join(logical_id);
         let node: Node = match attribute {
-            Some(attribute) => self.known.attribute(&place, attribute)?,
-            None => self.known.reference(&place),
+            Some(attribute) => self.known.attribute(&location, attribute)?,
+            None => self.known.reference(&location),
         };
         let hint = "remove the references to the resource from the app, deploy that, and try again";
         if node.secrets().iter().any(|secret| secret.minted.is_some()) {

@@ -164,7 +164,7 @@ impl SelectedStack {
                 let pseudo = self.pseudo_at(path);
                 let evaluate = |location: &Value| partial::known_text(location, &document, &bound, &pseudo);
                 let included = include_downloads(document.clone(), known.included_files, evaluate)
-                    .map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+                    .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
                 match included {
                     Included::Template(template) => next.completed.push((path.to_owned(), template)),
                     Included::Missing(urls) => {
@@ -205,9 +205,9 @@ impl SelectedStack {
             if !known.reads.includes(&reads) {
                 next.reads.extend(reads);
             } else if let Ok(Some(url)) = parent.url(&logical_id, known.imports) {
-                let place =
+                let location =
                     TemplateLocation::stack(path.record_key(&self.key()).stack.as_str()).at(&logical_id);
-                let url = TemplateUrl::parse(&url).map_err(|error| error.place(&place))?;
+                let url = TemplateUrl::parse(&url).map_err(|error| error.location(&location))?;
                 next.downloads.push((nested, url));
             }
         }
@@ -229,8 +229,8 @@ impl SelectedStack {
             return Err(Error::new(Code::AssemblyTooLarge, message)
                 .hint("check whether a template nests itself, directly or through other templates"));
         }
-        let place = TemplateLocation::stack(path.record_key(&self.key()).stack.as_str());
-        let template = yaml::to_json(to_utf8(template)).map_err(|error| error.place(&place))?;
+        let location = TemplateLocation::stack(path.record_key(&self.key()).stack.as_str());
+        let template = yaml::to_json(to_utf8(template)).map_err(|error| error.location(&location))?;
         self.nested.insert(path.to_owned(), NestedTemplate { file: url.to_string(), template });
         Ok(())
     }
@@ -262,7 +262,7 @@ pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
         Code::UnsupportedIntrinsic,
         format!("the template uses the macro `{name}`, and cdkd's installation does not allow the macro"),
     )
-    .place(&TemplateLocation::stack(expansion.stack.as_str()))
+    .location(&TemplateLocation::stack(expansion.stack.as_str()))
     .hint(format!(
         "a macro runs code even in a plan, so an administrator has to allow it, by setting the \
          installation's parameter `Macros` to `{all}`"

@@ -21,7 +21,7 @@ use crate::schema::{self, TypeSchema, ValueType};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::services;
 use crate::services::update_scope::sent_together;
-use crate::stack_plan::live::compare::{Difference, Differences, compare, places_with_secrets};
+use crate::stack_plan::live::compare::{Difference, Differences, compare, locations_with_secrets};
 use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::stack_plan::live::shown::HIDDEN;
 use crate::stack_plan::view::assets::is_new_code;
@@ -158,7 +158,7 @@ impl<'p> PlannedUpdate<'p> {
         }
 
         for name in self.sent.iter().filter(|name| sides.live.get(name.as_str()).is_some()) {
-            found.not_compared.extend(places_with_secrets(&schema, &sides.deployed, name));
+            found.not_compared.extend(locations_with_secrets(&schema, &sides.deployed, name));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::lifecycle::target::Target;
 use crate::name::PhysicalId;
 use crate::protocol::call::attributes;
 use crate::provider::identifier_of_adopted;
-use crate::provider::single_resource_stack::has_to_remain;
+use crate::provider::single_resource_stack::is_unadoptable;
 use crate::references::unadopted::Address;
 use crate::references::unadopted::handler_properties;
 use crate::resource_types::OnDemand;
@@ -246,13 +246,13 @@ impl Engine<'_> {
         adoption: Adoption<'_>,
     ) -> Result<()> {
         state.set_protected(adoption.stack.protected.contains(address));
-        let remains = has_to_remain(state.type_name(), state.id(), state.properties())
+        let is_unadopted = is_unadoptable(state.type_name(), state.id(), state.properties())
             || adoption.stack.handles.contains(address)
             || self.remains_for_its_handler(address, resource, state, adoption);
 
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(address, warning_of_missing(address, state.type_name(), state.id()));
-        } else if remains {
+        } else if is_unadopted {
             state.set_stack(&adoption.address(address));
         }
 

@@ -69,7 +69,7 @@ impl Engine<'_> {
         self.take_out_of_stack(state).await
     }
 
-    /// Prepares the undo of a replacement by a handler. CloudFormation has only the new resource, and an update could give a third one.
+    /// Prepares the rollback of a replacement by a handler. CloudFormation has only the new resource, and an update could give a third one.
     pub(crate) async fn take_out_replacement(&self, step: &Step) -> Result<End> {
         let id = &step.address;
         let Some(before) = step.before.as_ref().filter(|before| schema::is_custom(before.type_name())) else {

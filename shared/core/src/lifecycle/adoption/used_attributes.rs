@@ -95,7 +95,7 @@ pub(crate) fn names_in(type_name: &str, properties: &Value) -> Value {
         .collect()
 }
 
-/// Returns the attributes that an undo has to get again. It has no template.
+/// Returns the attributes that a rollback has to get again. It has no template.
 pub(crate) fn on_record(address: &ResourceAddress, state: &ResourceState) -> Vec<UsedAttribute> {
     if !schema::is_custom(state.type_name()) {
         return Vec::new();

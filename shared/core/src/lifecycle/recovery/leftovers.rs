@@ -23,7 +23,7 @@ fn postponed(left: &RecordedResource) -> StepEnd {
 impl Engine<'_> {
     /// Carries out a step of the clean-up of a deploy.
     pub(crate) async fn delete_or_postpone(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
-        if let Some(left) = self.remnant_refused_in_this_run(step, plan) {
+        if let Some(left) = self.tainted_refused_in_this_run(step, plan) {
             let name = format!("the {} `{}` of `{}`", left.state.type_name(), left.state.id(), left.address);
             self.log.warn(
                 &left.address,
@@ -52,13 +52,13 @@ impl Engine<'_> {
     }
 
     /// Returns what a failed create has left, if its delete was refused only after the plan was made, and must not be repeated.
-    fn remnant_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
+    fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
         let left = self.current(&RecordedResource::to_delete(step)?)?;
         let planned = plan.delete_of(&left.address, &left.state).and_then(|planned| planned.before.as_ref());
         let is_allowed = planned.is_some_and(needs_consent) || self.is_leaving();
 
         let is_refused =
-            step.operation == Operation::Delete && left.remnant().is_some() && needs_consent(&left.state);
+            step.operation == Operation::Delete && left.taint().is_some() && needs_consent(&left.state);
         if is_refused && !is_allowed { Some(left) } else { None }
     }
 

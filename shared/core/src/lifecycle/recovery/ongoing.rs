@@ -1,5 +1,5 @@
 //! A service may still work on a change whose call has ended, or keep it for later. The next call would be refused then, or be
-//! accepted as no change. So it waits, and an undo fails rather than leave a new value pending.
+//! accepted as no change. So it waits, and a rollback fails rather than leave a new value pending.
 
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Waits until an update can take effect. Fails for an undo that a pending change would overturn, and warns of that otherwise.
+    /// Waits until an update can take effect. Fails for a rollback that a pending change would overturn, and warns of that otherwise.
     pub(crate) async fn wait_for_earlier_changes(
         &self,
         target: &Target<'_>,

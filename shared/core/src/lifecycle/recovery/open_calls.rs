@@ -20,7 +20,7 @@ use crate::schema;
 use crate::services::{self, Operation};
 use crate::stack_plan::identity::{Described, ResourceIdentity};
 use crate::stack_plan::live::compare::compare;
-use crate::stack_plan::ownership::{Ownership, Remnant};
+use crate::stack_plan::ownership::{Ownership, Taint};
 use crate::stack_plan::rollback::retained::left_by_failed_deploys;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::tree::NESTED;
@@ -202,7 +202,7 @@ impl Engine<'_> {
         }
 
         for physical in self.physical_resources(&recorded.address, &recorded.state) {
-            // A remaining resource may exist although its stack has given it up.
+            // An unadopted resource may exist although its stack has given it up.
             let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
                 && Address::from_state(&state).is_none();
             // What cannot be read counts as existing, because a resource has to stay on record until it is
@@ -210,8 +210,8 @@ impl Engine<'_> {
             let exists =
                 !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
 
-            // The delete of a remnant without a proof looks for one, and names what it leaves.
-            let is_unproven = recorded.remnant() == Some(Remnant::Unproven);
+            // The delete of a tainted resource without a proof looks for one, and names what it leaves.
+            let is_unproven = recorded.taint() == Some(Taint::Unproven);
             if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
                 continue;
             }
@@ -257,7 +257,7 @@ impl Engine<'_> {
             return Ok(End::Done);
         }
 
-        Remnant::Proven.note(&mut state);
+        Taint::Proven.note(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
         self.change(vec![remove, Change::Later(pending(address, &state))]).await?;
         if self.giving_up.is_on() {

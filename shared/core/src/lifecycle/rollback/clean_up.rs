@@ -1,6 +1,6 @@
 //! The second phase of a rollback gives all that the run has created to the ordinary clean-up.
 
-use super::{Rollback, UndoScope, earlier_delete, has_returned};
+use super::{Rollback, RollbackExtent, earlier_delete, has_returned};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
@@ -16,14 +16,14 @@ use crate::run::steps::apply::Work;
 use crate::stack_plan::removal::companions::deleted_target;
 use crate::stack_plan::{self, Operation, Step};
 use crate::state::tree::NESTED;
-use crate::state::{Record, Remnant, ResourceState};
+use crate::state::{Record, ResourceState, Taint};
 use crate::template::DeletionPolicy;
 
 impl Rollback<'_> {
     /// Deletes or retains what the run has created. If a resource could not be restored, all that it may use stays.
     pub(super) async fn delete_created(&self) -> Result<End> {
         let mut deletes = self.deletes()?;
-        if self.scope == UndoScope::WithoutDeletes
+        if self.scope == RollbackExtent::WithoutDeletes
             && deletes.iter().any(|step| step.operation == Operation::Delete)
         {
             let message = "the rollback kept this stack's new resources, because a later stack was not \
@@ -77,7 +77,7 @@ impl Rollback<'_> {
                 created.put_resource(&step.id, with_needs(state));
             }
             for left in self.added_deletes(&step.id) {
-                if left.remnant().is_some() || left.state.own().undone_by.as_str() == Some(self.nonce()) {
+                if left.taint().is_some() || left.state.own().undone_by.as_str() == Some(self.nonce()) {
                     created.add_pending_delete(&pending(&step.id, &with_needs(left.state)));
                 }
             }
@@ -143,19 +143,19 @@ impl Rollback<'_> {
 
         // The resource is the current one of its logical id, which had none before the run.
         if !own.is_pending {
-            return self.undo_create(id, &own.state).await;
+            return self.roll_back_create(id, &own.state).await;
         }
 
         // A failed create has left the resource. It is deleted only if something proves that this stack has made it.
-        if own.remnant().is_some() {
+        if own.taint().is_some() {
             return Ok(engine.throw_away(&own).await?.into());
         }
 
-        // What is left is a replacement whose place the old resource has got back. It is marked like the remnant of a failed create, so
+        // What is left is a replacement whose place the old resource has got back. It is marked as tainted, as after a failed create, so
         // that a later create of its name may remove it if this delete fails. A resource that holds data gets no such mark, because
         // it may have got data by now. A later deploy uses that one again.
         if !holds_data(&step.type_name) {
-            own.state.change_own(|own| own.remnant.set(Some(Remnant::Proven)));
+            own.state.change_own(|own| own.remnant.set(Some(Taint::Proven)));
             engine.change(own.becomes(own.state.clone())).await?;
         }
         engine.dispose(&own, stack_plan::policy_of(&own.state)).await
@@ -163,7 +163,7 @@ impl Rollback<'_> {
 
     /// Takes a resource away from a logical id that had none before the run. It is deleted only if the run has created it, and no
     /// policy retains it.
-    pub(super) async fn undo_create(
+    pub(super) async fn roll_back_create(
         &self,
         address: &ResourceAddress,
         state: &ResourceState,
@@ -178,7 +178,7 @@ impl Rollback<'_> {
 
         // The run has not created the resource, but has revived one that waited for its delete. That waits again.
         if let Some(earlier) = earlier_delete(self.plan, address, state) {
-            return self.undo_revival(address, earlier, own.leaves()).await;
+            return self.roll_back_revival(address, earlier, own.leaves()).await;
         }
 
         // The same for one that an earlier deploy had retained. It leaves the record again, and stays in AWS.

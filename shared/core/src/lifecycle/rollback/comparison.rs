@@ -34,7 +34,7 @@ impl Rollback<'_> {
         let address = &step.id;
 
         for left in self.added_deletes(address) {
-            if left.remnant().is_some() && stack_plan::is_deleted(&left.state) {
+            if left.taint().is_some() && stack_plan::is_deleted(&left.state) {
                 return Some(format!("left `{}` in AWS", left.state.id()));
             }
         }

@@ -1,4 +1,4 @@
-//! Lets an undo put back what AWS had, where the earlier template says nothing.
+//! Lets a rollback put back what AWS had, where the earlier template says nothing.
 //!
 //! A property that leaves a template is [reset](crate::schema::reset) to its default. But before a template set it, somebody may have
 //! given it another value, such as the key of a secret or the authorization of a route. And a security group without outbound rules in
@@ -45,7 +45,7 @@ impl Engine<'_> {
     }
 }
 
-/// Returns the properties that an update sets for the first time, and whose earlier values an undo would otherwise have to guess.
+/// Returns the properties that an update sets for the first time, and whose earlier values a rollback would otherwise have to guess.
 fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Value) -> Vec<String> {
     let is_new = |name: &str| {
         // After a failed update, AWS may show the value of that update.
@@ -67,7 +67,7 @@ fn default_of(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<
     if is_free_text || schema.is_write_only(&PropertyPath::new([name])) { None } else { Some(default) }
 }
 
-/// Returns what an undo has to send for a property, unless the plain removal of the property leads to the `live` model again.
+/// Returns what a rollback has to send for a property, unless the plain removal of the property leads to the `live` model again.
 fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live: &Value) -> Option<Value> {
     let value = live.get(name).filter(|value| !value.to_string().contains(MASK))?;
 

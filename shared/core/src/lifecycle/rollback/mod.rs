@@ -18,7 +18,7 @@ use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::run::steps::apply::{OtherSteps, is_raised};
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::{Change, ResourceState};
 
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How far a rollback goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UndoScope {
+pub enum RollbackExtent {
     Whole,
     /// Only the first phase, because other stacks have yet to restore too.
     Restore,
@@ -43,8 +43,8 @@ pub(super) struct Rollback<'r> {
     engine: &'r Engine<'r>,
     plan: &'r Plan,
     /// What the run was to go back to, if it is a rollback itself.
-    restoration: Option<&'r Restoration>,
-    scope: UndoScope,
+    rollback_resources: Option<&'r RollbackResources>,
+    scope: RollbackExtent,
     /// The calls of the rollback that an earlier invocation has begun, and that have failed since. They are not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// Why resources could not be restored, by their ids.
@@ -71,13 +71,13 @@ impl<'r> Rollback<'r> {
     pub fn new(
         engine: &'r Engine<'r>,
         plan: &'r Plan,
-        restoration: Option<&'r Restoration>,
-        scope: UndoScope,
+        rollback_resources: Option<&'r RollbackResources>,
+        scope: RollbackExtent,
     ) -> Self {
         Self {
             engine,
             plan,
-            restoration,
+            rollback_resources,
             scope,
             failed_calls: RefCell::default(),
             unrestored: RefCell::default(),
@@ -96,7 +96,7 @@ impl<'r> Rollback<'r> {
         finish!(Box::pin(self.recover_before_restore(is_resumed)).await?);
         found.extend(all_recorded(&engine.record()));
         finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
-        if self.scope == UndoScope::Restore {
+        if self.scope == RollbackExtent::Restore {
             return Error::all(errors).map(|()| End::Done);
         }
 
@@ -167,7 +167,7 @@ impl<'r> Rollback<'r> {
         self.unrestored.borrow().iter().any(has_collided) && found.iter().any(is_gone)
     }
 
-    /// Recovers the open calls of some steps, because these decide what there is to undo.
+    /// Recovers the open calls of some steps, because these decide what there is to roll back.
     async fn recover(&self, is_resumed: bool, is_meant: fn(&Step) -> bool) -> Result<End> {
         let engine = self.engine;
         let steps = self
@@ -178,9 +178,9 @@ impl<'r> Rollback<'r> {
             .map(|step| (step.id.clone(), Vec::new(), 1));
 
         let recovered = engine.run(OtherSteps::Stop, steps, async |id| {
-            let is_undoing = is_resumed && self.is_undoing(self.plan.step(id)?);
-            match engine.recover_calls(id, is_undoing).await {
-                Err(error) if is_undoing && !is_raised(&error) => {
+            let is_rolling_back = is_resumed && self.is_rolling_back(self.plan.step(id)?);
+            match engine.recover_calls(id, is_rolling_back).await {
+                Err(error) if is_rolling_back && !is_raised(&error) => {
                     self.failed_calls.borrow_mut().insert(id.to_owned(), error);
                 }
                 end => {
@@ -199,7 +199,7 @@ impl<'r> Rollback<'r> {
     }
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
-    fn is_undoing(&self, step: &Step) -> bool {
+    fn is_rolling_back(&self, step: &Step) -> bool {
         let is_before = |change: &Change| matches!(change, Change::Put { state, .. } if step.before.as_ref().is_some_and(|before| before.properties() == state.properties()));
         let open = self.engine.open.borrow();
         let mut intents =
@@ -230,7 +230,7 @@ impl<'r> Rollback<'r> {
         // An earlier invocation may have retained a replacement, and died before it said so.
         let before = self.plan.step(address)?.before.as_ref();
         let is_retained = |left: &&RecordedResource| {
-            left.remnant().is_none()
+            left.taint().is_none()
                 && !stack_plan::is_deleted(&left.state)
                 && before.is_some_and(|old| !old.is_same_resource(&left.state))
         };
@@ -273,7 +273,7 @@ fn earlier_delete<'p>(
 fn has_returned(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> bool {
     plan.step(address).is_ok_and(|step| step.restores.as_ref() == Some(state.id()))
         || plan
-            .taken_back
+            .reused
             .get(address)
             .is_some_and(|left| left.has_same_id(state) && left.token() == state.token())
 }

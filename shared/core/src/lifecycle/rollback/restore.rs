@@ -11,7 +11,7 @@ use crate::lifecycle::special_types::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
-use crate::protocol::rollback::{self, Undo, pending};
+use crate::protocol::rollback::{self, RollbackStep, pending};
 use crate::provider::{Subject, choose};
 use crate::run::steps::apply::{OtherSteps, Work};
 use crate::safeguard::Safeguard;
@@ -19,7 +19,7 @@ use crate::schema;
 use crate::stack_plan::rollback::resources::Earlier;
 use crate::stack_plan::{self, Operation};
 use crate::state::tree::NESTED;
-use crate::state::{self, Change, Record, Remnant, ResourceState};
+use crate::state::{self, Change, Record, ResourceState, Taint};
 use crate::template::DeletionPolicy;
 
 impl Rollback<'_> {
@@ -43,10 +43,10 @@ impl Rollback<'_> {
 
         let before = self.earlier_states();
         let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
-        let mut steps = rollback::undo(&before, &engine.record(), &ids);
+        let mut steps = rollback::rollback_steps(&before, &engine.record(), &ids);
         steps.retain(|step| match step {
             _ if !is_meant(step.logical_id()) => false,
-            Undo::Delete { address, state } => self.overrides_earlier(address, state),
+            RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });
 
@@ -98,11 +98,11 @@ impl Rollback<'_> {
             && (served_stage(state).is_some() || self.is_shared(&RecordedResource::live(address, state)))
     }
 
-    async fn carry_out(&self, step: &Undo, before: &Record) -> Result<StepEnd> {
+    async fn carry_out(&self, step: &RollbackStep, before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
         let id = step.logical_id();
-        // A failed call does not count if its resource is as it was before this run. It was only to undo the change of an earlier run.
-        if !matches!(step, Undo::Note { .. }) {
+        // A failed call does not count if its resource is as it was before this run. It was only to roll back the change of an earlier run.
+        if !matches!(step, RollbackStep::Note { .. }) {
             self.check_earlier_call(id)?;
         }
 
@@ -111,18 +111,20 @@ impl Rollback<'_> {
         let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
 
         let did = match step {
-            Undo::Delete { state, .. } if served_stage(state).is_some() => {
+            RollbackStep::Delete { state, .. } if served_stage(state).is_some() => {
                 Box::pin(engine.hand_stage_over(id, state, None)).await?.into()
             }
-            Undo::Delete { state, .. } if self.overrides_earlier(id, state) => {
-                self.undo_create(id, state).await?
+            RollbackStep::Delete { state, .. } if self.overrides_earlier(id, state) => {
+                self.roll_back_create(id, state).await?
             }
-            Undo::Restore { before, .. } => self.restore(id, &self.with_present_responses(before)).await?,
-            Undo::Return { before, replacement, .. } => {
-                self.undo_replacement(id, before, replacement).await?
+            RollbackStep::Restore { before, .. } => {
+                self.restore(id, &self.with_present_responses(before)).await?
             }
-            Undo::Note { before, .. } => self.restore_state(id, before).await?.into(),
-            Undo::Delete { .. } | Undo::Recreate { .. } => StepEnd::Unchanged,
+            RollbackStep::Return { before, replacement, .. } => {
+                self.roll_back_replacement(id, before, replacement).await?
+            }
+            RollbackStep::Note { before, .. } => self.restore_state(id, before).await?.into(),
+            RollbackStep::Delete { .. } | RollbackStep::Recreate { .. } => StepEnd::Unchanged,
         };
         finish!(did.end());
 
@@ -145,7 +147,7 @@ impl Rollback<'_> {
                 state.use_response(earlier, present);
             }
 
-            // CloudFormation gives a remaining resource the present attributes of another one.
+            // CloudFormation gives an unadopted resource the present attributes of another one.
             if before.stack().is_some()
                 && schema::is_custom(before.type_name())
                 && let Some(source) = &step.before
@@ -157,9 +159,9 @@ impl Rollback<'_> {
         state
     }
 
-    /// Undoes the reuse of a pending delete: the resource gets its earlier properties, and waits for its
+    /// Rolls back the reuse of a pending delete: the resource gets its earlier properties, and waits for its
     /// delete again.
-    pub(super) async fn undo_revival(
+    pub(super) async fn roll_back_revival(
         &self,
         address: &ResourceAddress,
         earlier: &ResourceState,
@@ -170,11 +172,12 @@ impl Rollback<'_> {
         Ok(self.engine.change(changes).await?.did(Work::Restore))
     }
 
-    /// Gives a resource that the run has taken back the properties with which it was retained. A shorter retention would otherwise
+    /// Gives a resource that the run has reused the properties with which it was retained. A shorter retention would otherwise
     /// go on deleting its data.
     pub(super) async fn restore_retained(&self, address: &ResourceAddress) -> Result<End> {
         let Some(now) = self.engine.resource(address) else { return Ok(End::Done) };
-        let retained = self.plan.taken_back.get(address).or_else(|| self.restoration?.retained.get(address));
+        let retained =
+            self.plan.reused.get(address).or_else(|| self.rollback_resources?.retained.get(address));
         let retained =
             retained.filter(|state| state.has_same_id(&now) && Earlier::Retained(state).has_properties());
 
@@ -186,7 +189,7 @@ impl Rollback<'_> {
         }
     }
 
-    async fn undo_replacement(
+    async fn roll_back_replacement(
         &self,
         address: &ResourceAddress,
         before: &ResourceState,
@@ -218,7 +221,7 @@ impl Rollback<'_> {
         finish!(Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?);
         let policies = [replace_policy, replacement.deletion_policy()];
         let did = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
-            self.undo_revival(address, earlier, changes).await?
+            self.roll_back_revival(address, earlier, changes).await?
         } else if has_returned(self.plan, address, replacement)
             || policies.contains(&Some(DeletionPolicy::Retain))
                 && !self.is_shared(&new)
@@ -252,7 +255,7 @@ impl Rollback<'_> {
         let is_shared = self.is_shared(&new);
         let RecordedResource { address: logical_id, mut state, .. } = new;
         if is_shared || is_in_the_way {
-            Remnant::Proven.note(&mut state);
+            Taint::Proven.note(&mut state);
         }
 
         let snapshot = state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
@@ -330,7 +333,7 @@ impl Rollback<'_> {
     async fn recreate(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         for left in self.added_deletes(address) {
-            if left.remnant().is_some() && left.state.failed_delete().is_none() {
+            if left.taint().is_some() && left.state.failed_delete().is_none() {
                 finish!(engine.discard(&left).await?.unwrap_or(End::Done));
             }
         }

@@ -37,7 +37,7 @@ impl Deploy<'_> {
     pub(crate) async fn planned_return(&self, step: &Step, target: &Target<'_>) -> Result<Option<Returning>> {
         let engine = self.engine;
         let id = target.address;
-        let retained = self.plan.taken_back.get(id);
+        let retained = self.plan.reused.get(id);
         if step.restores.is_none() && retained.is_none() {
             return Ok(None);
         }
@@ -48,7 +48,9 @@ impl Deploy<'_> {
             Some(left) if matches!(target.required_change(left), RequiredChange::Replace { .. }) => None,
             Some(left) if !engine.are_attachments_untouched(target, left).await? => None,
             Some(left) => Some(Earlier::Retained(left)),
-            None => self.restoration.and_then(|restoration| restoration.earlier(id, &record)),
+            None => {
+                self.rollback_resources.and_then(|rollback_resources| rollback_resources.earlier(id, &record))
+            }
         };
         let Some(earlier) = earlier else { return Ok(None) };
 
@@ -104,7 +106,7 @@ impl Deploy<'_> {
         refusal: &Error,
     ) -> Result<Option<Returning>> {
         let Some(number) = equal_version(refusal.message()) else { return Ok(None) };
-        // Otherwise the undo of this run would delete a version that it has not created.
+        // Otherwise the rollback of this run would delete a version that it has not created.
         if target.deletion_policy != Some(DeletionPolicy::Retain) {
             return Ok(None);
         }
@@ -128,7 +130,7 @@ impl Deploy<'_> {
 
 impl Engine<'_> {
     /// Gives a logical id an earlier resource with the desired properties, in the place of `current`. Every return passes this function.
-    pub(crate) async fn take_back(
+    pub(crate) async fn reuse(
         &self,
         target: &Target<'_>,
         returning: Returning,
@@ -157,7 +159,7 @@ impl Engine<'_> {
         for earlier in self.resources_of(target.address) {
             let state = &earlier.state;
             let fits = earlier.is_pending
-                && earlier.remnant().is_none()
+                && earlier.taint().is_none()
                 && state.type_name() == target.type_name()
                 && !state.is_unfinished()
                 && !is_outdated(state)
@@ -184,7 +186,7 @@ impl Engine<'_> {
                 continue;
             }
             if !wanted.contains(&part.identity)
-                || self.other_owner(&part.identity, Reach::Estate).await?.is_some()
+                || self.other_owner(&part.identity, Reach::StackCatalog).await?.is_some()
             {
                 return Ok(false);
             }
@@ -278,7 +280,7 @@ impl Engine<'_> {
         state: &ResourceState,
     ) -> Result<Option<RecordKey>> {
         for physical in self.physical_resources(target.address, state) {
-            if let Some(owner) = self.other_owner(&physical.identity, Reach::Estate).await? {
+            if let Some(owner) = self.other_owner(&physical.identity, Reach::StackCatalog).await? {
                 return Ok(Some(owner));
             }
         }

@@ -47,7 +47,7 @@ fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted:
     let highest = sharers.iter().map(|sharer| sharer.state.rank()).max();
     let agrees = |recorded: &RecordedResource| {
         let state = &recorded.state;
-        let is_sure = recorded.remnant().is_none() && !state.is_stale(&physical.identifier);
+        let is_sure = recorded.taint().is_none() && !state.is_stale(&physical.identifier);
         is_sure
             && (Some(state.rank()) != highest
                 || content(state, &physical.identity).is_some_and(|content| content == *wanted))

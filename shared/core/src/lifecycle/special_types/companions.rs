@@ -29,7 +29,7 @@ impl Engine<'_> {
     async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
         for physical in self.physical_resources(&resource.address, &resource.state) {
             if self.other_users(&physical.identity, resource).iter().any(|user| !self.is_doomed(user))
-                || self.other_owner(&physical.identity, Reach::Estate).await?.is_some()
+                || self.other_owner(&physical.identity, Reach::StackCatalog).await?.is_some()
             {
                 return Ok(true);
             }
@@ -46,7 +46,7 @@ impl Engine<'_> {
                 works_on(&other.state, &target) && !other.is(companion) && !self.is_doomed(&other)
             });
             // After a failed create, nobody knows whether the resource has existed before.
-            return Ok(companion.remnant().is_some()
+            return Ok(companion.taint().is_some()
                 || has_successor
                 || self
                     .is_kept_by_a_stack(&RecordedResource::live(ResourceAddress::detached(), &target))

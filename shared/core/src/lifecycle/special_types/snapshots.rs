@@ -175,8 +175,8 @@ impl Engine<'_> {
 
         retired_exports::keep_as_planned(&mut deletes, plan);
         plan.spared_leftovers.apply(&mut deletes);
-        if let Some(restoration) = options.restoration {
-            restoration.spare(&mut deletes);
+        if let Some(rollback_resources) = options.rollback_resources {
+            rollback_resources.spare(&mut deletes);
         }
         Ok(deletes)
     }

@@ -144,7 +144,7 @@ impl Engine<'_> {
                     .extend(declared_deployment(record.resource_states().map(|(_, state)| state), leaving));
             }
         };
-        self.host.other_stacks(Reach::Estate, &mut visit).await?;
+        self.host.other_stacks(Reach::StackCatalog, &mut visit).await?;
 
         found.sort_by_key(ResourceState::rank);
         Ok(found.iter().rev().map(|rival| self.deployment_id(rival)).chain(declared).collect())

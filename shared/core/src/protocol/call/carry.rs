@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::outcome::{completed, failed_update, put_states, remnant, unanswered_create};
+use super::outcome::{completed, failed_update, put_states, tainted_resource, unanswered_create};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
@@ -400,9 +400,11 @@ impl Carry {
     /// Takes the outcome of a request that has ended.
     fn finished(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
-            let is_undone =
-                self.intent.provider.is_some_and(|provider| provider.has_undone(self.intent.operation, code));
-            return self.fail(progress.identifier.as_ref(), code, message, !is_undone);
+            let is_rolled_back = self
+                .intent
+                .provider
+                .is_some_and(|provider| provider.has_rolled_back(self.intent.operation, code));
+            return self.fail(progress.identifier.as_ref(), code, message, !is_rolled_back);
         }
 
         let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
@@ -552,7 +554,7 @@ impl Carry {
         }
 
         let left = if !self.is_on_record && (named.is_some() || self.may_have_arrived) {
-            remnant(&self.intent, named, code)
+            tainted_resource(&self.intent, named, code)
         } else {
             None
         };

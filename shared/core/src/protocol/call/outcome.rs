@@ -9,7 +9,7 @@ use crate::provider::{CANCELLED, Fault, Intent, ProviderKind, single_resource_st
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
-use crate::stack_plan::ownership::{Remnant, is_generated};
+use crate::stack_plan::ownership::{Taint, is_generated};
 use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
@@ -102,7 +102,11 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
 /// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
 /// a run that dies before the delete does not lose it. `named` is the identifier in the response, which may be an
 /// echo of somebody else's name, so the resource state says whether there is a proof (requirement P2).
-pub(crate) fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -> Option<PendingDelete> {
+pub(crate) fn tainted_resource(
+    intent: &Intent,
+    named: Option<&PhysicalId>,
+    code: &str,
+) -> Option<PendingDelete> {
     let identifier = named.or(intent.identifier.as_ref()).filter(|identifier| !identifier.is_empty())?;
 
     // Only Cloud Control names what it has not made, and a service that could not tell.
@@ -130,8 +134,8 @@ pub(crate) fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -
         || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name.as_str()))
         || schema::lookup(&intent.type_name)
             .is_some_and(|schema| is_generated(&schema, identifier, state.properties()));
-    let remnant = if is_proven { Remnant::Proven } else { Remnant::Unproven };
-    remnant.note(&mut state);
+    let taint = if is_proven { Taint::Proven } else { Taint::Unproven };
+    taint.note(&mut state);
 
     if code == CANCELLED && intent.provider.is_some_and(ProviderKind::works_unattended) {
         state.note_given_up_request(intent.at, None);
@@ -157,10 +161,10 @@ pub(super) fn unanswered_create(intent: &Intent, code: &str) -> Option<Change> {
 
 /// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
 /// not know of it, the resource would keep what the update has changed before it failed. There is none if CloudFormation has
-/// undone it.
+/// rolled it back.
 pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
-    let is_undone = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
-    if intent.operation != Operation::Update || !intent.part.is_empty() || is_undone {
+    let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
+    if intent.operation != Operation::Update || !intent.part.is_empty() || is_rolled_back {
         return Vec::new();
     }
 
@@ -192,16 +196,16 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_unanswered_update_outlasts_one_undo() {
+    fn an_unanswered_update_outlasts_one_rollback() {
         let with_release = |release: &str| {
             let mut state = ResourceState::new("Custom::Seed", "seed");
             state.set_properties(json!({ "Release": release }));
             state
         };
-        let undone = |state: &ResourceState| {
-            let mut undone = with_release("good");
-            undone.keep_unanswered_update(state);
-            undone
+        let rolled_back = |state: &ResourceState| {
+            let mut rolled_back = with_release("good");
+            rolled_back.keep_unanswered_update(state);
+            rolled_back
         };
         let after_failure = |code: &str| {
             let update = Intent {
@@ -217,12 +221,12 @@ mod tests {
             record.resource("Seed").unwrap()
         };
 
-        let state = undone(&after_failure(CANCELLED));
+        let state = rolled_back(&after_failure(CANCELLED));
         assert_eq!(state.attempted().collect::<Vec<_>>(), [("Release", &json!("bad"))]);
         assert_eq!(state.failed_call(), None);
-        assert!(!undone(&state).may_deviate());
-        assert!(undone(&after_failure(HANDLER_SILENT)).may_deviate());
-        assert!(!undone(&after_failure("HandlerFailed")).may_deviate());
+        assert!(!rolled_back(&state).may_deviate());
+        assert!(rolled_back(&after_failure(HANDLER_SILENT)).may_deviate());
+        assert!(!rolled_back(&after_failure("HandlerFailed")).may_deviate());
     }
 
     #[test]
@@ -266,7 +270,7 @@ mod tests {
         let create = intent("1", Operation::Create);
         let part = Intent { part: "0".into(), type_name: "AWS::IAM::RolePolicy".into(), ..create.clone() };
         let left = |intent: &Intent, identifier: &str, code: &str| {
-            remnant(intent, Some(&identifier.into()), code)
+            tainted_resource(intent, Some(&identifier.into()), code)
                 .map(|left| (left.state.resource_type().to_owned(), left.state.physical_id().to_owned()))
         };
         let some = |type_name: &str, id: &str| Some((type_name.to_owned(), id.to_owned()));
@@ -274,14 +278,15 @@ mod tests {
         assert_eq!(left(&part, "p|r", "NotStabilized"), some("AWS::IAM::RolePolicy", "p|r"));
         assert_eq!(left(&create, "", "NotStabilized"), None);
         let proof = |intent: &Intent| {
-            Remnant::from_state(&remnant(intent, Some(&"url/q".into()), "Throttling").unwrap().state)
+            Taint::from_state(&tainted_resource(intent, Some(&"url/q".into()), "Throttling").unwrap().state)
         };
-        assert_eq!(proof(&create), Some(Remnant::Unproven));
-        assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Remnant::Proven));
+        assert_eq!(proof(&create), Some(Taint::Unproven));
+        assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Taint::Proven));
         let by_service = Intent { provider: Some(ProviderKind::Service), ..create.clone() };
-        assert_eq!(proof(&by_service), Some(Remnant::Proven));
-        let of_anybody = remnant(&by_service, Some(&"url/q".into()), crate::services::UNKNOWN_OWNER).unwrap();
-        assert_eq!(Remnant::from_state(&of_anybody.state), Some(Remnant::Unproven));
+        assert_eq!(proof(&by_service), Some(Taint::Proven));
+        let of_anybody =
+            tainted_resource(&by_service, Some(&"url/q".into()), crate::services::UNKNOWN_OWNER).unwrap();
+        assert_eq!(Taint::from_state(&of_anybody.state), Some(Taint::Unproven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
         assert_eq!(left(&create, "q", "ResourceConflict"), None);
         assert_eq!(left(&intent("1", Operation::Update), "q", "NotStabilized"), None);

@@ -343,7 +343,7 @@ fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
 }
 
 #[test]
-fn p2_a_create_is_tried_again_only_if_its_remnant_is_out_of_the_way() {
+fn p2_a_create_is_tried_again_only_if_its_tainted_resource_is_out_of_the_way() {
     let throttled = || progress(event_failed("Throttling"), Some("url"));
     let (said, end) = call(Operation::Create, vec![throttled(), Reply::Is(false)]);
     assert_eq!(said[2..], ["failed Throttling+later", "discard"]);

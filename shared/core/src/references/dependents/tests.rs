@@ -38,7 +38,7 @@ fn dependents(stacks: &[(&str, Record)]) -> Dependents {
         stacks.iter().map(|(name, record)| (key(name), RecordReferences::from_record(record))).collect();
     find(
         &key("Net"),
-        &RemovedResources::all(&owner),
+        &DeletedResources::all(&owner),
         extracts.iter().map(|(key, extract)| (key, Ok(extract))),
     )
     .unwrap()

@@ -108,7 +108,7 @@ fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<
     let column = |at: usize| column_of.get(&at).copied().unwrap_or_default();
     let mut chains = Vec::new();
     for &(from, to, kind, problem) in drawing.lines.keys() {
-        // The line that closes a circle leads to the right.
+        // The line that closes a cycle leads to the right.
         let (right, left) = if column(from) < column(to) { (to, from) } else { (from, to) };
         let mut chain = vec![Slot::Box(right)];
         for column in (column(left) + 1..column(right)).rev() {
@@ -135,7 +135,7 @@ fn width(drawing: &Drawing<'_>, slot: Slot) -> f64 {
 }
 
 /// Returns the column of each box: one more than the highest column of those from which it reads. Only
-/// `Fn::GetStackOutput` can create a circle. There, the line that closes the circle is ignored.
+/// `Fn::GetStackOutput` can create a cycle. There, the line that closes the cycle is ignored.
 fn columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
     enum Visit {
         Enter(usize),
@@ -229,7 +229,7 @@ mod tests {
         let chain: BTreeMap<usize, Vec<usize>> = (0..20_000).map(|at| (at, vec![at + 1])).collect();
         let columns_of_chain = columns(&chain);
         assert_eq!((columns_of_chain[&0], columns_of_chain[&20_000]), (20_000, 0));
-        let circle = BTreeMap::from([(0, vec![1]), (1, vec![2]), (2, vec![0])]);
-        assert_eq!(columns(&circle).len(), 3);
+        let cycle = BTreeMap::from([(0, vec![1]), (1, vec![2]), (2, vec![0])]);
+        assert_eq!(columns(&cycle).len(), 3);
     }
 }

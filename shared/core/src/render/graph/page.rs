@@ -78,7 +78,7 @@ fn svg(drawing: &Drawing<'_>) -> String {
     let routes = layout.chains.iter().zip(routes(&layout));
     for (((from, to, ..), line), (chain, mut points)) in drawing.lines.iter().zip(routes) {
         let Some(right_end) = points.first().copied() else { continue };
-        // The tip is at the last point, and the line that closes a circle leads to the right.
+        // The tip is at the last point, and the line that closes a cycle leads to the right.
         if chain.first() != Some(&Slot::Box(*from)) {
             points.reverse();
         }

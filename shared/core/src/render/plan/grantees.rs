@@ -2,8 +2,8 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::right::{self, Sentence};
-use crate::stack_plan::permission_changes::Right;
+use super::permission::{self, Sentence};
+use crate::stack_plan::permission_changes::WidenedPermission;
 
 /// A role, a principal or a security group, with all that it gains or is no longer denied.
 pub(super) struct Grantee {
@@ -11,7 +11,7 @@ pub(super) struct Grantee {
     subject: String,
     /// The broadest comes first.
     predicates: Vec<String>,
-    /// The [rank](right::rank) of its broadest permission.
+    /// The [rank](permission::rank) of its broadest permission.
     pub rank: u8,
 }
 
@@ -28,17 +28,17 @@ impl Grantee {
 }
 
 /// Returns the grantees of one stack, with the one that has the broadest permission first.
-pub(super) fn grantees(rights: &[Right]) -> Vec<Grantee> {
-    let mut rights = Vec::from_iter(rights);
-    rights.sort_by_key(|right| right::rank(right));
+pub(super) fn grantees(permissions: &[WidenedPermission]) -> Vec<Grantee> {
+    let mut permissions = Vec::from_iter(permissions);
+    permissions.sort_by_key(|permission| permission::rank(permission));
 
     let mut ranks = IndexMap::<String, u8>::new();
     let mut objects_by_subject = IndexMap::<String, IndexMap<Predicate, IndexSet<String>>>::new();
-    for right in rights {
-        let Sentence { subject, predicate } = right::sentence(right);
-        let (predicate, objects) = Predicate::split(predicate, right::objects(right));
+    for permission in permissions {
+        let Sentence { subject, predicate } = permission::sentence(permission);
+        let (predicate, objects) = Predicate::split(predicate, permission::objects(permission));
 
-        ranks.entry(subject.clone()).or_insert_with(|| right::rank(right));
+        ranks.entry(subject.clone()).or_insert_with(|| permission::rank(permission));
         objects_by_subject.entry(subject).or_default().entry(predicate).or_default().extend(objects);
     }
 
@@ -95,9 +95,9 @@ mod tests {
     use super::*;
     use crate::stack_plan::view::from_json;
 
-    fn lines(rights: &[Value]) -> Vec<String> {
-        let rights: Vec<Right> = from_json(&json!(rights));
-        grantees(&rights).iter().flat_map(Grantee::lines).collect()
+    fn lines(permissions: &[Value]) -> Vec<String> {
+        let permissions: Vec<WidenedPermission> = from_json(&json!(permissions));
+        grantees(&permissions).iter().flat_map(Grantee::lines).collect()
     }
 
     fn allow(who: &str, what: &Value) -> Value {
@@ -111,7 +111,7 @@ mod tests {
             let source = format!("arn:aws:execute-api:eu-west-1:123456789012:Api/{route}");
             json!({ "change": "allow", "what": { "Principal": "api", "Action": "a:Invoke", "Resource": "F", "SourceArn": source } })
         };
-        let rights = [
+        let permissions = [
             trust("Reader"),
             json!({ "id": "Reader", "change": "attach", "what": "arn:aws:iam::aws:policy/service-role/Logs" }),
             allow("Reader", &json!({ "Action": "a:Get", "Resource": "A" })),
@@ -122,7 +122,7 @@ mod tests {
             allow("Admin", &json!({ "Action": "*", "Resource": "*" })),
         ];
         assert_eq!(
-            lines(&rights),
+            lines(&permissions),
             [
                 "+ Admin may * on *",
                 "+ Reader may a:Get on A, B",
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn no_merged_line_says_more_or_less_than_its_statements() {
-        let rights = [
+        let permissions = [
             allow("R", &json!({ "Action": "a:Get", "Resource": "A", "Condition": { "Bool": { "x": "y" } } })),
             allow("R", &json!({ "Action": "a:Get", "Resource": "B" })),
             allow("R", &json!({ "Action": "a:Get", "Resource": "B", "SourceArn": "S" })),
@@ -144,7 +144,7 @@ mod tests {
             allow("R", &json!({ "Action": "a:Put", "NotResource": "E" })),
         ];
         assert_eq!(
-            lines(&rights),
+            lines(&permissions),
             [
                 r#"+ R may a:Get on A if {"Bool":{"x":"y"}}"#,
                 "and may a:Get on B",

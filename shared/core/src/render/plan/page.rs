@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::groups::{Grouped, without_position};
 use super::hotfixes;
+use super::permission;
 use super::readable::readable;
-use super::right;
 use super::summary::{PERMISSIONS, summary, totals};
 use super::text::{Remarks, headline, warnings};
 use super::words::{
@@ -41,7 +41,7 @@ pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let parts = [
         ("{headline}", escaped(headline(plans).trim_end_matches('.'))),
         ("{summary}", rows(plans, remarks)),
-        ("{rights}", rights(plans)),
+        ("{rights}", permissions(plans)),
         ("{stacks}", stacks),
     ];
     fill(include_str!("page.html"), &parts)
@@ -74,12 +74,12 @@ fn rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
     [row("refused", &reasons, true), of_kind(false), row("plan", &id, false), of_kind(true)].concat()
 }
 
-fn rights(plans: &[StackView]) -> String {
+fn permissions(plans: &[StackView]) -> String {
     let mut out = String::new();
-    for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
+    for plan in plans.iter().filter(|plan| !plan.permissions.is_empty()) {
         let _ = writeln!(out, "<h3>{}</h3>\n<ul>", escaped(&title(plan, plans)));
-        for right in &plan.rights {
-            let _ = writeln!(out, "<li>{}</li>", escaped(&right::in_words(right)));
+        for permission in &plan.permissions {
+            let _ = writeln!(out, "<li>{}</li>", escaped(&permission::in_words(permission)));
         }
         out.push_str("</ul>\n");
     }
@@ -149,7 +149,7 @@ fn details(resource: &ResourceView, verbose: bool) -> String {
         let _ = write!(out, "<div class=\"bad\">{}</div>", escaped(&warning));
     }
     let remarks = comeback(resource).into_iter().chain(operation_in_words(resource));
-    for line in remarks.chain(right::statements_in_words(&resource.statements)) {
+    for line in remarks.chain(permission::statements_in_words(&resource.statements)) {
         let _ = write!(out, "<div>{}</div>", escaped(&line));
     }
     let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();

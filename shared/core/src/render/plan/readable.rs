@@ -43,9 +43,9 @@ fn show_constructs(plan: &mut StackView) {
         in_sentences.extend(&mut statement.before);
         in_sentences.extend(&mut statement.after);
     }
-    for right in &mut plan.rights {
-        in_sentences.push(&mut right.what);
-        in_sentences.extend(&mut right.gained);
+    for permission in &mut plan.permissions {
+        in_sentences.push(&mut permission.what);
+        in_sentences.extend(&mut permission.gained);
     }
     for value in in_sentences {
         identifiers.replace_in_sentence(value);

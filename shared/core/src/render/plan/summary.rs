@@ -84,7 +84,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
 
 /// Returns a sentence for each grantee of the run, the broadest first.
 pub(super) fn permissions_in_words(plans: &[StackView]) -> Vec<String> {
-    let mut all: Vec<Grantee> = plans.iter().flat_map(|plan| grantees(&plan.rights)).collect();
+    let mut all: Vec<Grantee> = plans.iter().flat_map(|plan| grantees(&plan.permissions)).collect();
     all.sort_by_key(|grantee| grantee.rank);
     all.iter().map(|grantee| grantee.lines().join("; ")).collect()
 }

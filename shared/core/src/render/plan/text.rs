@@ -7,8 +7,8 @@ use super::grantees::grantees;
 use super::groups::{Grouped, without_position};
 use super::hotfixes;
 use super::lines::{Lines, columns};
+use super::permission;
 use super::readable::readable;
-use super::right;
 use super::summary::{ACCOUNT, PERMISSIONS, summary, totals};
 use super::words::{
     automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
@@ -116,9 +116,9 @@ pub fn security_in(plans: &[StackView], width: Option<usize>) -> String {
 /// Writes the wider permissions of plans that are [`readable`] already.
 pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
     let mut out = Lines::new(width);
-    for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
+    for plan in plans.iter().filter(|plan| !plan.permissions.is_empty()) {
         out.add(0, &format!("{} widens permissions:", title(plan, plans)));
-        for grantee in grantees(&plan.rights) {
+        for grantee in grantees(&plan.permissions) {
             for (number, line) in grantee.lines().iter().enumerate() {
                 out.add(if number == 0 { 2 } else { 4 }, line);
             }
@@ -148,7 +148,7 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
     for warning in remarks.run_warnings(plans) {
         out.add(0, &format!("! {warning}"));
     }
-    if plans.iter().any(|plan| !plan.rights.is_empty()) {
+    if plans.iter().any(|plan| !plan.permissions.is_empty()) {
         out.end_paragraph();
         out.text.push_str(&permissions(plans, width));
     }
@@ -334,11 +334,12 @@ fn one(out: &mut Lines, resource: &ResourceView, plan: &StackView, indent: usize
         return;
     }
 
-    let widens = plan.rights.iter().any(|right| right.id == resource.id) && !resource.statements.is_empty();
-    if widens && !verbose && right::only_allows_more(&resource.statements) {
+    let widens = plan.permissions.iter().any(|permission| permission.id == resource.id)
+        && !resource.statements.is_empty();
+    if widens && !verbose && permission::only_allows_more(&resource.statements) {
         out.add(indent, "+ wider permissions");
     } else {
-        for statement in right::statements_in_words(&resource.statements) {
+        for statement in permission::statements_in_words(&resource.statements) {
             out.add(indent, &statement);
         }
     }

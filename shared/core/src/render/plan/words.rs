@@ -7,7 +7,7 @@ use crate::resource_types::holds_data;
 use crate::schema::{self, PropertyPath, is_custom};
 use crate::stack_plan::Operation;
 use crate::stack_plan::view::differences::Difference;
-use crate::stack_plan::view::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
+use crate::stack_plan::view::stack_view::{ExportView, MoveEnd, OutputView, ResourceView, StackView};
 use crate::stack_plan::view::values::text_of;
 use crate::template::DeletionPolicy;
 use crate::template::analysis::account_readers::READ_BY_OTHERS;
@@ -130,7 +130,7 @@ pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
 
 /// Describes the moves of a plan: those that a deploy makes, and those that it does not.
 pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
-    let places = |all: &[Place]| all.iter().map(Place::name).collect::<Vec<_>>().join(", ");
+    let places = |all: &[MoveEnd]| all.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
     let made = plan
         .moves
         .iter()

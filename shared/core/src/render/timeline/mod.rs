@@ -171,7 +171,7 @@ mod tests {
         (ending.failed(error), levels.iter().map(level).collect())
     }
 
-    /// Returns a run in which a function could not be created, so that everything else was undone.
+    /// Returns a run in which a function could not be created, so that everything else was rolled back.
     pub(crate) fn failed_run() -> (RunResult, Vec<Vec<StackOfLevel>>) {
         use Work::{Create, Delete, Restore, Update};
         let steps = vec![
@@ -220,7 +220,7 @@ mod tests {
             (&["A B"], "A.a 0+3, B.b 4+5", "b"),
             // If the levels are not known, the path stays in its stack.
             (&[], "A.a 0+3, B.b 4+5, B.c 9+1", "b c"),
-            // Steps that take no time do not lead in a circle.
+            // Steps that take no time do not lead in a cycle.
             (&["A"], "A.a 0+0, A.b 0+0, A.c 0+0", "a b c"),
         ];
         for (levels, steps, expected) in table {

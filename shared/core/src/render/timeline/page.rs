@@ -49,7 +49,7 @@ impl Scale {
         milliseconds as f64 * 100.0 / self.length as f64
     }
 
-    fn place(&self, time: i64) -> f64 {
+    fn position(&self, time: i64) -> f64 {
         self.share(time - self.start)
     }
 
@@ -191,11 +191,11 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
         };
         let type_name = escaped(bar.step.type_name.as_deref().unwrap_or_default());
         let name = escaped(&bar.step.logical_id);
-        let place = percent(scale.place(bar.step.started));
+        let position = percent(scale.position(bar.step.started));
         let _ = writeln!(
             out,
             "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\"><bdi>{name}</bdi></th><td>{type_name}</td><td><div class=\"area\">{link}{}\
-             <div class=\"tip\" style=\"left:min({place}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
+             <div class=\"tip\" style=\"left:min({position}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
             bar_class(bar),
             if is_critical { " path" } else { "" },
             span(scale, bar.step.started, bar.end()),
@@ -210,9 +210,9 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
 fn span(scale: &Scale, start: i64, end: i64) -> String {
     format!(
         "<b style=\"left:{}%;width:{}%\"></b><span style=\"left:{}%\">{}</span>",
-        percent(scale.place(start)),
+        percent(scale.position(start)),
         percent(scale.share(end - start)),
-        percent(scale.place(end)),
+        percent(scale.position(end)),
         duration(end - start),
     )
 }
@@ -222,7 +222,7 @@ fn link(scale: &Scale, bar: &Bar<'_>, before: &Bar<'_>, rows: usize) -> String {
     let from = before.end().min(bar.step.started);
     format!(
         "<i class=\"link\" style=\"left:{}%;width:{}%;height:{}px\"></i>",
-        percent(scale.place(from)),
+        percent(scale.position(from)),
         percent(scale.share(bar.step.started - from)),
         rows * ROW - 6,
     )

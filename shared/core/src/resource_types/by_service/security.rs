@@ -92,7 +92,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..NameFacts::ORDINARY
         },
         request: RequestFacts {
-            // AWS would generate another password, or take back one that was rotated since (AWS CloudFormation
+            // AWS would generate another password, or return to one that was rotated since (AWS CloudFormation
             // Template Reference, `AWS::SecretsManager::Secret`).
             carried_out_again: &["GenerateSecretString", "SecretString"],
             ..RequestFacts::ORDINARY

@@ -184,11 +184,11 @@ pub fn list_obstacles(obstacles: Vec<Error>) -> Result<()> {
     Err(error.with_message(message).hint("resolve all of them, and start the adoption again"))
 }
 
-/// The detail of an error that lists the stacks whose adoption is unfinished. The hint of such an error says how to undo it.
+/// The detail of an error that lists the stacks whose adoption is unfinished. The hint of such an error says how to roll it back.
 pub const UNFINISHED_STACKS: &str = "unfinishedStacks";
 
-/// Returns the part of a hint that says how to undo an unfinished adoption of some stacks.
-pub fn how_to_undo<'n>(stacks: impl IntoIterator<Item = &'n str>, region: &str) -> String {
+/// Returns the part of a hint that says how to roll back an unfinished adoption of some stacks.
+pub fn how_to_roll_back<'n>(stacks: impl IntoIterator<Item = &'n str>, region: &str) -> String {
     format!("{} undoes an unfinished adoption", NextCommand::release_named(stacks, Some(region)))
 }
 

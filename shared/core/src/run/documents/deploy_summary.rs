@@ -28,7 +28,7 @@ pub struct DeploySummary {
     pub app: Option<String>,
     /// The stacks in their order, without followers.
     pub stacks: Vec<LoggedStack>,
-    /// If the run is a rollback, the moment to which it goes back. It undoes the later runs.
+    /// If the run is a rollback, the moment to which it goes back. It rolls back the later runs.
     pub returns_to: Option<RollbackPoint>,
     /// Whether the run writes a [marker](crate::revision::log::completion_marker) once it is complete. Earlier versions of cdkd do not.
     pub marks_completion: bool,
@@ -98,8 +98,8 @@ impl DeploySummary {
             if config.reason != StackReason::Dependency && summary.app.is_none() {
                 summary.app.clone_from(&app);
             }
-            if let Some(restoration) = &config.restoration {
-                summary.returns_to = Some(restoration.point.clone());
+            if let Some(rollback_resources) = &config.rollback_resources {
+                summary.returns_to = Some(rollback_resources.point.clone());
             }
             summary.stacks.push(LoggedStack {
                 place: (*place).clone(),
@@ -157,7 +157,7 @@ impl DeploySummary {
             Some(_) => format::read(body),
             None => format::read(body).map(|entry| Self::from_entry(run, entry)),
         };
-        read.map_err(|why| why.into_error(&format!("`{}`", run.place), "roll back to another deploy"))
+        read.map_err(|why| why.into_error(&format!("`{}`", run.object_key), "roll back to another deploy"))
     }
 
     /// Puts the summary of a run together that is only in the histories.

@@ -80,7 +80,7 @@ pub struct StoredEntry {
     pub removed: BTreeMap<String, Removal>,
     /// Whether the run has rolled the stack back itself, after a failure or an alarm.
     #[serde(default, rename = "isUndone", skip_serializing_if = "std::ops::Not::not")]
-    pub is_undone: bool,
+    pub is_rolled_back: bool,
     /// If the stack leaves, the alarms and the expiry with which it comes back. No revision has them.
     #[serde(default, rename = "rollbackTriggers", skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
@@ -135,7 +135,7 @@ impl StoredEntry {
     }
 
     /// Whether a plan gives a stack another revision, or changes its resources or its producers. The deletes that an earlier deploy has
-    /// left over are in the entry of that one. Otherwise a rollback would undo only the run that has tried them again.
+    /// left over are in the entry of that one. Otherwise a rollback would cover only the run that has tried them again.
     ///
     /// # Errors
     /// Returns the errors of [`BoundStack::revision`](crate::run::stack::BoundStack::revision).
@@ -253,7 +253,7 @@ impl StoredEntry {
             entry,
             found: published_resources(record),
             removed: plan.steps().filter_map(removal).collect(),
-            is_undone: false,
+            is_rolled_back: false,
             rollback_triggers: settings.rollback_triggers,
             expires_at: settings.expires_at,
         };
@@ -278,7 +278,7 @@ pub(super) fn only_follows(stack: &UnplannedStack) -> bool {
         record.deploy().is_some_and(|deploy| deploy.is_dissolving) && before(stack) == Before::Other;
     let mut states = record.resource_states().chain(record.pending_resources());
     let ends_prune = stack.reason().leaves()
-        && stack.restoration().is_none()
+        && stack.rollback_resources().is_none()
         && was_pruned
         && !record.has_unfinished_moves()
         && states.any(|(_, state)| state.failed_delete().is_some());

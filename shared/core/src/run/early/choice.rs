@@ -30,7 +30,7 @@ struct Upstream {
 /// # Errors
 /// Returns the errors of the templates.
 pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>) -> Result<()> {
-    // Alarms undo stacks in an order of their own, and a stack that gets resources from another is not new.
+    // Alarms roll back stacks in an order of their own, and a stack that gets resources from another is not new.
     if plan.config.action() != Action::Deploy || plan.watches_alarms() || !plan.moves.decided.is_empty() {
         return Ok(());
     }
@@ -152,12 +152,12 @@ fn is_harmless(step: &Step, template: &Template) -> bool {
 struct Use<'r> {
     key: OutputKey,
     is_export: bool,
-    places: &'r [TemplateLocation],
+    locations: &'r [TemplateLocation],
 }
 
 impl Use<'_> {
     fn is_in(&self, address: &ResourceAddress) -> bool {
-        self.places.iter().any(|place| place.logical_id.as_deref() == Some(address))
+        self.locations.iter().any(|location| location.logical_id.as_deref() == Some(address))
     }
 }
 
@@ -166,16 +166,16 @@ fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<Recor
     let imports = &deployment.planned.plan.imports;
     let account = deployment.stack.routing.account.as_str();
     let mut uses = Vec::new();
-    for (name, places) in &reads.exports {
+    for (name, locations) in &reads.exports {
         let known = imports.exports.get(name).map(|found| &found.producer);
         if let Some(producer) = known.or_else(|| imports.later_exports.get(name)) {
             let key = OutputKey { producer: producer.clone(), name: name.to_string() };
-            uses.push(Use { key, is_export: true, places });
+            uses.push(Use { key, is_export: true, locations });
         }
     }
-    for (read, places) in reads.outputs.iter().filter(|(read, _)| read.other_account(account).is_none()) {
+    for (read, locations) in reads.outputs.iter().filter(|(read, _)| read.other_account(account).is_none()) {
         let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
-        uses.push(Use { key, is_export: false, places });
+        uses.push(Use { key, is_export: false, locations });
     }
     uses.retain(|used| upstream.contains(&lock_of(&used.key.producer)));
     uses

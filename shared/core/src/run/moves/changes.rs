@@ -4,7 +4,7 @@
 //!    leaves for another stack becomes a pending delete there, which is never deleted.
 //! 2. Once all of these are saved, [`arrivals`] are written straight into the records, where other stacks can see them. From this
 //!    write on, the resource belongs to its new stack.
-//! 3. The deploy of the stacks finishes the moves. Those that are taken back after an alarm need none, and end with [`returns`].
+//! 3. The deploy of the stacks finishes the moves. Those that are rolled back after an alarm need none, and end with [`returns`].
 
 use std::collections::BTreeSet;
 
@@ -17,10 +17,10 @@ use crate::json::strings;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
 use crate::provider::single_resource_stack::keep_id_in_stack;
+use crate::references::deleted::DeletedResources;
 use crate::references::extract::digest;
 use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
-use crate::references::removed::RemovedResources;
 use crate::run::steps::begin::Begun;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
@@ -115,7 +115,7 @@ fn outputs_naming(
     state: &ResourceState,
 ) -> ReadValues {
     let resource =
-        RemovedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
+        DeletedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
     let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());
     let read = |output_name: &str| OutputRead {
         source_stack: key.stack.to_string(),
@@ -226,12 +226,12 @@ pub(super) fn users_of<'r>(
     address: &ResourceAddress,
     arriving: &ResourceState,
 ) -> Vec<&'r ResourceAddress> {
-    let resource = RemovedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
+    let resource = DeletedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
     let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
     let further = |address: &ResourceAddress| {
         record.view(address).map(ResourceState::dependency_list).unwrap_or_default()
     };
-    // What the arriving resource depends on cannot also be its user, or the dependencies would form a circle.
+    // What the arriving resource depends on cannot also be its user, or the dependencies would form a cycle.
     let built_on = reachable(arriving.dependency_list(), further);
     let is_user = |(address, state): &(&ResourceAddress, &ResourceState)| {
         !built_on.contains(*address) && strings(state.properties()).any(is_name)

@@ -67,10 +67,10 @@ impl Ambiguity {
     /// Returns the error for a run that was to keep equal resources, and would lose the data of these. `allowed` are the names of
     /// those whose data may go.
     pub(super) fn refusal(&self, allowed: &[String]) -> Option<Error> {
-        let list = |places: &[ResourceLocation]| {
-            places.iter().map(|place| format!("`{place}`")).collect::<Vec<_>>().join(", ")
+        let list = |locations: &[ResourceLocation]| {
+            locations.iter().map(|location| format!("`{location}`")).collect::<Vec<_>>().join(", ")
         };
-        let is_lost = self.from.iter().any(|place| !allowed.contains(&place.to_string()));
+        let is_lost = self.from.iter().any(|location| !allowed.contains(&location.to_string()));
         (is_lost && holds_data(&self.type_name)).then(|| {
             Error::new(Code::CannotMove, format!(
                 "cannot determine which of {} becomes which of {}: these resources look renamed or moved, but have \
@@ -353,9 +353,9 @@ fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>)
         ambiguities.push(Ambiguity { type_name: found.type_name.clone(), from, to, key: source.key.clone() });
         return;
     };
-    for (list, place) in [(&mut known.from, &found.from), (&mut known.to, &found.to)] {
-        if !list.contains(place) {
-            list.push(place.clone());
+    for (list, location) in [(&mut known.from, &found.from), (&mut known.to, &found.to)] {
+        if !list.contains(location) {
+            list.push(location.clone());
         }
     }
 }

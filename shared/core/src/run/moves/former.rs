@@ -23,7 +23,7 @@ pub fn partners(record: &Record) -> Vec<StackName> {
     record.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
 }
 
-/// Whether a stack that the app does not have is needed to finish or undo a move with a stack of the run. Otherwise it may belong to
+/// Whether a stack that the app does not have is needed to finish or roll back a move with a stack of the run. Otherwise it may belong to
 /// another app by now.
 pub fn is_needed(name: &StackName, record: &Record, selected: &SelectedStack, own: &Record) -> bool {
     partners(record).contains(&selected.name)
@@ -50,10 +50,10 @@ impl Mover {
         left.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
         let keep_data = |left: &mut Vec<(&ResourceAddress, &ResourceState)>| {
             left.retain(|(id, state)| {
-                holds_data(state.type_name()) && !allowed.contains(&stack.place(id).to_string())
+                holds_data(state.type_name()) && !allowed.contains(&stack.location(id).to_string())
             });
             let flags: Vec<_> =
-                left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.place(id))).collect();
+                left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.location(id))).collect();
             flags.join(" ")
         };
         let (why, hint) = match &stack.successor {

@@ -18,7 +18,7 @@ pub struct Entry {
 
 impl Entry {
     fn parse(from: &str, to: &str) -> Result<Self> {
-        let place = |text: &str| {
+        let location = |text: &str| {
             let (stack, id) = text.split_once('.').unwrap_or((text, ""));
             let is_whole = !from.contains('.') && !to.contains('.');
             match stack.parse() {
@@ -28,7 +28,7 @@ impl Entry {
                 _ => Err(malformed(text)),
             }
         };
-        Ok(Self { from: place(from)?, to: place(to)? })
+        Ok(Self { from: location(from)?, to: location(to)? })
     }
 
     pub fn renames_stack(&self) -> bool {
@@ -76,12 +76,13 @@ impl Mapping {
         entry: &Entry,
         is_in_app: impl Fn(&ResourceLocation) -> bool,
     ) -> ResourceLocation {
-        let next = |place: &ResourceLocation| {
-            let listed = self.own.iter().find(|entry| entry.from == *place).map(|entry| entry.to.clone());
+        let next = |location: &ResourceLocation| {
+            let listed = self.own.iter().find(|entry| entry.from == *location).map(|entry| entry.to.clone());
             let renamed =
-                self.own.iter().find(|entry| entry.renames_stack() && entry.from.stack == place.stack);
+                self.own.iter().find(|entry| entry.renames_stack() && entry.from.stack == location.stack);
             listed
-                .or(renamed.map(|entry| ResourceLocation { stack: entry.to.stack.clone(), ..place.clone() }))
+                .or(renamed
+                    .map(|entry| ResourceLocation { stack: entry.to.stack.clone(), ..location.clone() }))
         };
         let mut chain = std::iter::successors(Some(entry.to.clone()), next).take(self.own.len() + 1);
         chain.find(is_in_app).unwrap_or_else(|| entry.to.clone())
@@ -89,7 +90,7 @@ impl Mapping {
 
     /// Returns the stacks out of which resources move into `selected` ones, each with these.
     pub fn sources(&self, selected: &BTreeSet<&StackName>) -> Vec<(StackName, StackName)> {
-        let is_selected = |place: &ResourceLocation| selected.contains(&place.stack);
+        let is_selected = |location: &ResourceLocation| selected.contains(&location.stack);
         let pairs = self.own.iter().map(|entry| (entry, self.destination(entry, is_selected)));
         let pairs = pairs.filter(|(entry, to)| !is_selected(&entry.from) && is_selected(to));
         let pairs: BTreeSet<_> = pairs.map(|(entry, to)| (entry.from.stack.clone(), to.stack)).collect();

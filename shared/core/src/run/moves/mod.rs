@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 pub use self::equal::Ambiguity;
 pub use self::equal::Newcomer;
 use self::mapping::Mapping;
-pub use self::undone::taken_back;
+pub use self::undone::reversed_moves;
 pub use self::unmade::UnmadeEntries;
 use crate::assembly::manifests::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
@@ -72,7 +72,7 @@ impl Move {
         self.region == key.region && self.to.stack == key.stack
     }
 
-    /// Returns the move that takes this one back. What the run has created and retained at the old place makes room.
+    /// Returns the move that reverses this one. What the run has created and retained at the old place makes room.
     #[must_use]
     pub fn reversed(&self) -> Self {
         Self {
@@ -209,7 +209,7 @@ struct MovingStack {
 }
 
 impl MovingStack {
-    fn place(&self, address: &ResourceAddress) -> ResourceLocation {
+    fn location(&self, address: &ResourceAddress) -> ResourceLocation {
         ResourceLocation::new(&self.key.stack, address)
     }
 
@@ -282,7 +282,9 @@ impl Mover {
                 wanted: wanted.collect(),
                 nested: nested.collect(),
                 strays: Vec::new(),
-                earlier_resources: stack.restoration().map(|restoration| restoration.resources.clone()),
+                earlier_resources: stack
+                    .rollback_resources()
+                    .map(|rollback_resources| rollback_resources.resources.clone()),
             })
         };
         let stacks = stacks.iter().map(stack).collect::<Result<_>>()?;
@@ -319,9 +321,11 @@ impl Mover {
         let mut keys: BTreeSet<RecordKey> = self.stacks.iter().flat_map(of).collect();
         for (mapping, region) in &self.mappings {
             for entry in mapping.own.iter().chain(mapping.foreign.iter().map(|(entry, _)| entry)) {
-                let places = [&entry.from, &entry.to];
-                if places.iter().any(|place| self.stack(region, place).is_some()) {
-                    keys.extend(places.map(|place| RecordKey::new(place.stack.clone(), region.clone())));
+                let locations = [&entry.from, &entry.to];
+                if locations.iter().any(|location| self.stack(region, location).is_some()) {
+                    keys.extend(
+                        locations.map(|location| RecordKey::new(location.stack.clone(), region.clone())),
+                    );
                 }
             }
         }
@@ -377,9 +381,9 @@ impl Mover {
         }
         for stack in &self.stacks {
             let strays =
-                stack.strays.iter().filter(|(id, state)| is_guarded(state.type_name(), &stack.place(id)));
+                stack.strays.iter().filter(|(id, state)| is_guarded(state.type_name(), &stack.location(id)));
             errors.extend(strays.filter_map(|(id, state)| {
-                let from = stack.place(id);
+                let from = stack.location(id);
                 let to = state.destination()?;
                 let hint = format!(
                     "deploy the old and the new stack together, and list the move with `--moves FILE`, {}",
@@ -406,7 +410,7 @@ impl Mover {
             let is_created = stack.vacancy(left.address()).is_some();
             let is_displaced = stack.is_displaced(left.address(), &left.state);
             (has_arrived && is_created && !is_displaced)
-                .then(|| old_id_in_use(&stack.place(left.address()), &to))
+                .then(|| old_id_in_use(&stack.location(left.address()), &to))
         };
         stack.record.departures().into_iter().filter_map(refusal).collect()
     }
@@ -455,8 +459,8 @@ impl Mover {
         moves
     }
 
-    fn stack(&self, region: &Region, place: &ResourceLocation) -> Option<&MovingStack> {
-        self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == place.stack)
+    fn stack(&self, region: &Region, location: &ResourceLocation) -> Option<&MovingStack> {
+        self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == location.stack)
     }
 
     /// Says why a resource state cannot move to a stack.
@@ -540,8 +544,8 @@ fn describe(
 ) -> Move {
     Move {
         region: source.key.region.clone(),
-        from: source.place(from),
-        to: target.place(to),
+        from: source.location(from),
+        to: target.location(to),
         type_name: state.type_name().to_owned(),
         physical_id: state.id().to_owned(),
         nested: to

@@ -19,7 +19,7 @@ pub type DeployedPaths = BTreeMap<RecordKey, BTreeMap<ResourceAddress, String>>;
 pub fn stacks_to_read(moves: &MoveResources, app: &Selection) -> BTreeSet<RecordKey> {
     let mut stacks = BTreeSet::new();
     for (from, to) in moves.environments.iter().flat_map(|environment| &environment.resources) {
-        for path in [from, to].into_iter().filter(|place| is_path(place)) {
+        for path in [from, to].into_iter().filter(|location| is_path(location)) {
             stacks.extend(candidates(path, app));
         }
     }
@@ -35,12 +35,12 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
         let mut by_logical_id = BTreeMap::new();
         for (from, to) in entries {
             // A file may collect the moves of several deploys, and then only the last place is in the app.
-            let chain = successors(Some(to), |place| entries.get(*place)).take(entries.len());
+            let chain = successors(Some(to), |location| entries.get(*location)).take(entries.len());
             let last = chain.last().unwrap_or(to);
 
             let old = resolver.in_last_deploy(from).or_else(|| resolver.in_app(from));
             let new = resolver.in_app(to).or_else(|| resolver.in_last_deploy(to));
-            let names_stack = [from, to, last].into_iter().any(|place| resolver.is_stack(place));
+            let names_stack = [from, to, last].into_iter().any(|location| resolver.is_stack(location));
 
             if names_stack && old.is_none() && new.is_none() {
                 by_logical_id.insert(resolver.stack_name(from), resolver.stack_name(to));
@@ -55,8 +55,8 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
     }
 }
 
-fn is_path(place: &str) -> bool {
-    place.contains('/')
+fn is_path(location: &str) -> bool {
+    location.contains('/')
 }
 
 /// Returns the stacks of the app that a path is in or names, each with its own path. The innermost comes first.
@@ -101,22 +101,22 @@ struct Resolver<'r> {
 
 impl Resolver<'_> {
     /// Whether a place is a whole stack.
-    fn is_stack(&self, place: &str) -> bool {
-        if !is_path(place) {
-            return !place.contains('.');
+    fn is_stack(&self, location: &str) -> bool {
+        if !is_path(location) {
+            return !location.contains('.');
         }
-        match owners(place, self.app).first() {
-            Some((_, own_path)) => *own_path == place,
-            None => self.deployed.keys().any(|key| key.stack.as_str() == default_stack_name(place)),
+        match owners(location, self.app).first() {
+            Some((_, own_path)) => *own_path == location,
+            None => self.deployed.keys().any(|key| key.stack.as_str() == default_stack_name(location)),
         }
     }
 
-    fn stack_name(&self, place: &str) -> String {
-        if !is_path(place) {
-            return place.to_owned();
+    fn stack_name(&self, location: &str) -> String {
+        if !is_path(location) {
+            return location.to_owned();
         }
-        let of_app = self.app.stack_paths.iter().find(|(_, own_path)| *own_path == place);
-        of_app.map_or_else(|| default_stack_name(place), |(key, _)| key.stack.to_string())
+        let of_app = self.app.stack_paths.iter().find(|(_, own_path)| *own_path == location);
+        of_app.map_or_else(|| default_stack_name(location), |(key, _)| key.stack.to_string())
     }
 
     /// Finds a path in the templates of the run.

@@ -43,7 +43,7 @@ impl Mover {
                     continue;
                 }
                 let is_listed = |address: &ResourceAddress| {
-                    mapping.own.iter().any(|entry| entry.from == source.place(address))
+                    mapping.own.iter().any(|entry| entry.from == source.location(address))
                 };
                 for new in self.listed(source, entry.from.address(), &to, is_listed)? {
                     if moves.iter().any(|moved| moved.overlaps(&new) && *moved != new) {
@@ -68,10 +68,10 @@ impl Mover {
     }
 
     pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> ResourceLocation {
-        mapping.destination(entry, |place| {
-            self.stack(region, place).is_some_and(|moving| {
-                moving.wanted.contains_key(place.address())
-                    || place.address().is_empty() && !moving.wanted.is_empty()
+        mapping.destination(entry, |location| {
+            self.stack(region, location).is_some_and(|moving| {
+                moving.wanted.contains_key(location.address())
+                    || location.address().is_empty() && !moving.wanted.is_empty()
             })
         })
     }
@@ -99,7 +99,7 @@ impl Mover {
             .filter(|moving| moving.nested.contains_key(to.address().as_str()))
         else {
             return Err(refused(
-                &source.place(address),
+                &source.location(address),
                 to,
                 "the selected stacks have no nested stack with the new logical id",
             )
@@ -112,7 +112,7 @@ impl Mover {
             target
                 .wanted
                 .contains_key(new.as_str())
-                .then(|| (inner, state, target.place(ResourceAddress::borrowed(&new))))
+                .then(|| (inner, state, target.location(ResourceAddress::borrowed(&new))))
         });
         pairs
             .filter(|(inner, state, new)| !needs_plan(inner, state, new))
@@ -127,7 +127,7 @@ impl Mover {
         state: &ResourceState,
         to: &ResourceLocation,
     ) -> Result<Move> {
-        let from = source.place(address);
+        let from = source.location(address);
         let region = &source.key.region;
         let Some(target) = self.stack(region, to) else {
             return Err(not_in_run(&from, to, to, region));

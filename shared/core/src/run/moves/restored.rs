@@ -56,7 +56,11 @@ impl Mover {
                         moves.push(Move { displaces: current.is_some(), ..back });
                     }
                     Some(why) if holds_data(found.state.type_name()) => {
-                        errors.push(cannot_move_back(&found.stack.place(found.id), &target.place(id), &why));
+                        errors.push(cannot_move_back(
+                            &found.stack.location(found.id),
+                            &target.location(id),
+                            &why,
+                        ));
                     }
                     // A resource without data can be created anew at its old place.
                     Some(_) => {}

@@ -1,4 +1,4 @@
-//! A destroy of both stacks of an unfinished move first takes the move back.
+//! A destroy of both stacks of an unfinished move first reverses the move.
 //!
 //! Until its new stack is deployed, a moved resource is built on resources of the old one, and others there are built on it. Only the
 //! old stack knows in which order they can go.
@@ -11,7 +11,7 @@ use crate::stack_plan::Retained;
 use crate::state::{PendingDelete, Record, ResourceLocation};
 
 /// Returns the moves that give resources back to their old stacks. `stacks` are all that are destroyed.
-pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
+pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
     let mut moves: Vec<Move> = Vec::new();
     for (old, record) in stacks {
         for (left, to) in record.departures() {
@@ -45,8 +45,8 @@ pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> 
     moves
 }
 
-fn names(name: &str, place: &ResourceLocation) -> bool {
-    place.address() == name || place.address().logical_id() == name
+fn names(name: &str, location: &ResourceLocation) -> bool {
+    location.address() == name || location.address().logical_id() == name
 }
 
 /// Returns where a resource is that has left its stack, unless the new stack has been deployed with it.
@@ -79,8 +79,10 @@ mod tests {
             Change::Later(pending(&logical_id.into(), &ResourceState::new(type_name, "files").departed(&to)))
                 .apply(&mut record);
         }
-        let moves =
-            taken_back(&[(&old, &record), (&new, &Record::new(&new))], &Retained { listed: &[], all: false });
+        let moves = reversed_moves(
+            &[(&old, &record), (&new, &Record::new(&new))],
+            &Retained { listed: &[], all: false },
+        );
         assert_eq!(
             moves.iter().map(|moved| moved.to.to_string()).collect::<Vec<_>>(),
             ["Old.Files", "Old.Policy"]

@@ -56,9 +56,9 @@ pub struct UnmadeEntries {
 impl UnmadeEntries {
     /// Refuses a plan that replaces a resource of a doubtful entry. That entry was probably meant to prevent it.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
-        let is_replaced = |place: &ResourceLocation| {
-            let mut steps = plan.applies.iter().filter(|step| step.id == place.address());
-            place.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
+        let is_replaced = |location: &ResourceLocation| {
+            let mut steps = plan.applies.iter().filter(|step| step.id == location.address());
+            location.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
         };
         let here =
             self.doubtful.iter().filter(|(region, _)| *region == plan.key.region).map(|(_, entry)| entry);
@@ -146,17 +146,17 @@ impl Mover {
     }
 
     /// Whether a resource is on record at a place, or any resource in a stack.
-    fn is_deployed(&self, region: &Region, place: &ResourceLocation) -> bool {
-        self.record_of(&place.stack, region).is_some_and(|record| match place.address().as_str() {
+    fn is_deployed(&self, region: &Region, location: &ResourceLocation) -> bool {
+        self.record_of(&location.stack, region).is_some_and(|record| match location.address().as_str() {
             "" => !record.is_empty(),
             id => record.view(id).is_some(),
         })
     }
 
     /// Whether the templates have a place. It is not known for a stack outside of the run.
-    fn is_wanted(&self, region: &Region, place: &ResourceLocation) -> Option<bool> {
-        let stack = self.stack(region, place)?;
-        Some(match place.address().as_str() {
+    fn is_wanted(&self, region: &Region, location: &ResourceLocation) -> Option<bool> {
+        let stack = self.stack(region, location)?;
+        Some(match location.address().as_str() {
             "" => !stack.reason.leaves(),
             id => stack.wanted.contains_key(id),
         })
@@ -241,17 +241,17 @@ impl Mover {
             .iter()
             .filter(|stack| stack.key.region == *region && (!is_known || stack.key.stack == from.stack));
         let leavers: Vec<(ResourceLocation, bool)> = stacks
-            .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.place(id), state)))
+            .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.location(id), state)))
             .filter(|(_, state)| snapshot(state.type_name()).is_none() && !from.address().is_empty())
-            .map(|(place, state)| (place, wanted_type == Some(state.type_name())))
+            .map(|(location, state)| (location, wanted_type == Some(state.type_name())))
             .collect();
-        let near = nearest(from.address(), leavers.iter().map(|(place, _)| place.address()));
+        let near = nearest(from.address(), leavers.iter().map(|(location, _)| location.address()));
         // People also write the name of the construct, to which CDK adds a hash.
-        let is_near = |place: &ResourceLocation| {
-            near == Some(place.address()) || place.address().starts_with(from.address().as_str())
+        let is_near = |location: &ResourceLocation| {
+            near == Some(location.address()) || location.address().starts_with(from.address().as_str())
         };
-        let found = leavers.iter().find(|(place, _)| is_near(place));
-        found.or_else(|| leavers.iter().find(|(_, has_type)| *has_type)).map(|(place, _)| place.clone())
+        let found = leavers.iter().find(|(location, _)| is_near(location));
+        found.or_else(|| leavers.iter().find(|(_, has_type)| *has_type)).map(|(location, _)| location.clone())
     }
 }
 

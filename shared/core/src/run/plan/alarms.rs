@@ -54,7 +54,7 @@ fn lost_trigger(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
 }
 
 impl StackPlan {
-    /// Returns a warning for each change that an alarm could not undo entirely.
+    /// Returns a warning for each change that an alarm could not roll back entirely.
     fn lasting_changes(&self) -> Vec<String> {
         let warning = |step: &Step| {
             let address = &step.address;

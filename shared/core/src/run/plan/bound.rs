@@ -150,8 +150,8 @@ impl ReviewedPermissions {
 fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
     let entries =
         permission_changes::widened(plan, &permission_changes::denying(record).collect(), &BTreeMap::new());
-    entries.into_iter().map(|right| {
-        (right.id.as_str().into(), Digest::compute(serde_json::json!(right).to_string().as_bytes()))
+    entries.into_iter().map(|permission| {
+        (permission.id.as_str().into(), Digest::compute(serde_json::json!(permission).to_string().as_bytes()))
     })
 }
 
@@ -159,5 +159,5 @@ fn exceeded(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {
     outdated(&format!(
         "with the values that are known now, `{address}` {how}, which the approved plan did not show"
     ))
-    .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(address))
+    .location(&TemplateLocation::stack(plan.key.stack.as_str()).at(address))
 }

@@ -26,7 +26,7 @@ impl Deployment {
     }
 
     pub(super) fn takes_from_others(&self) -> bool {
-        !self.lost_exports().is_empty() || !self.planned.removed.is_empty()
+        !self.lost_exports().is_empty() || !self.planned.deleted.is_empty()
     }
 }
 
@@ -91,8 +91,8 @@ impl RunPlan<'_> {
             exports = held(&difference, &found, is_inside);
             scan::refuse(key, &found.without(is_inside), Intent::Withdraw(&difference.lost()))?;
         }
-        if !planned.removed.is_empty() {
-            let mut found = dependents::find(key, &planned.removed, external.records.iter().copied())?;
+        if !planned.deleted.is_empty() {
+            let mut found = dependents::find(key, &planned.deleted, external.records.iter().copied())?;
             // Stacks of this run get their new values before the clean-up deletes anything. Only a retired
             // export keeps its old value.
             found.take(|dependent| {
@@ -129,11 +129,11 @@ pub fn check_destroy(
     scan::check_locks(&first.key, locks, external.now)?;
     let mut scans = BTreeMap::new();
     let mut held = Vec::new();
-    for StackIntent { key, removed, .. } in producers {
+    for StackIntent { key, deleted, .. } in producers {
         let found = scan::consumers(key, None, external.records.iter().copied())?;
         scans.insert(key.clone(), found.without(|consumer| is_inside(&consumer.key)));
-        if !removed.is_empty() {
-            let mut found = dependents::find(key, removed, external.records.iter().copied())?;
+        if !deleted.is_empty() {
+            let mut found = dependents::find(key, deleted, external.records.iter().copied())?;
             found.take(|dependent| is_inside(&dependent.consumer.key));
             held.extend(found.refuse(key).err());
         }

@@ -11,7 +11,8 @@ use crate::stack_plan::identity::kind_of;
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
-    abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store, undoes_move,
+    abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store,
+    reverses_move,
 };
 use crate::stack_plan::rollback::retained::way_back;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
@@ -138,15 +139,16 @@ impl RunPlan<'_> {
         // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
         // resources.
         let is_deploy = stack.deployment().is_some();
-        let restoration = stack.deployment().and_then(|deployment| deployment.stack.restoration());
-        let is_undone = |step: &Step, store: &ResourceState| {
-            restoration.is_some_and(|restoration| !restoration.has(&step.id, store))
+        let rollback_resources =
+            stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
+        let is_rolled_back = |step: &Step, store: &ResourceState| {
+            rollback_resources.is_some_and(|rollback_resources| !rollback_resources.has(&step.id, store))
         };
         let is_guarded = |step: &&Step| {
             guards_data && loses_data(step)
                 // CloudFormation refuses any change of a type, so nobody expects one to lose data.
-                || retyped_store(step).is_some_and(|store| !is_undone(step, store))
-                || is_deploy && (breaks_protection(step) || undoes_move(step, stack.record()))
+                || retyped_store(step).is_some_and(|store| !is_rolled_back(step, store))
+                || is_deploy && (breaks_protection(step) || reverses_move(step, stack.record()))
         };
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
         // What is decided about a resource also holds for the companion that empties it.

@@ -12,8 +12,8 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::{ExportName, RecordKey};
+use crate::references::deleted::DeletedResources;
 use crate::references::edges::{EdgeKind, Edges};
-use crate::references::removed::RemovedResources;
 use crate::resource_types::facts;
 use crate::stack_plan::Step;
 use crate::stack_plan::values::regional_exports;
@@ -26,13 +26,13 @@ pub struct Users {
     ids: BTreeSet<ResourceAddress>,
 }
 
-fn names_any(properties: &Value, removed: &RemovedResources) -> bool {
-    json::strings(properties).any(|text| removed.found_in(&text.into()).next().is_some())
+fn names_any(properties: &Value, deleted: &DeletedResources) -> bool {
+    json::strings(properties).any(|text| deleted.found_in(&text.into()).next().is_some())
 }
 
 /// Whether the resource of a step names one of those that go.
-pub(super) fn has_used(step: &Step, removed: &RemovedResources) -> bool {
-    step.before.as_ref().is_some_and(|state| names_any(state.properties(), removed))
+pub(super) fn has_used(step: &Step, deleted: &DeletedResources) -> bool {
+    step.before.as_ref().is_some_and(|state| names_any(state.properties(), deleted))
 }
 
 impl Users {
@@ -40,9 +40,9 @@ impl Users {
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
-    pub fn check(&self, record: &Record, producer: &RecordKey, removed: &RemovedResources) -> Result<()> {
+    pub fn check(&self, record: &Record, producer: &RecordKey, deleted: &DeletedResources) -> Result<()> {
         let is_outdated = |address: &&ResourceAddress| {
-            record.view(address).is_some_and(|state| names_any(state.properties(), removed))
+            record.view(address).is_some_and(|state| names_any(state.properties(), deleted))
         };
         // These have left the template that the stack has published, and only wait for its own clean-up.
         let deploy = record.deploy().unwrap_or_default();
@@ -62,10 +62,10 @@ impl Users {
 
 impl StackPlan {
     /// Returns a retired export, with a resource that stays for it and names one of those that go.
-    fn retired_user_of(&self, removed: &RemovedResources) -> Option<(&ExportName, &ResourceAddress)> {
+    fn retired_user_of(&self, deleted: &DeletedResources) -> Option<(&ExportName, &ResourceAddress)> {
         let is_user = |address: &&ResourceAddress| {
             self.plan().steps().all(|step| step.id != **address)
-                && self.record().view(address).is_some_and(|state| names_any(state.properties(), removed))
+                && self.record().view(address).is_some_and(|state| names_any(state.properties(), deleted))
         };
         self.plan().retired.iter().find_map(|(export, ids)| Some((export, ids.iter().find(is_user)?)))
     }
@@ -77,7 +77,7 @@ impl StackPlan {
         let exports = self.plan().steps().flat_map(regional_exports::published).map(|(_, value)| value);
         let values: Value =
             parameters.map(|state| &state.properties()["Value"]).chain(exports).cloned().collect();
-        self.deletes_leftovers() || self.may_delete() && names_any(&values, &self.removed())
+        self.deletes_leftovers() || self.may_delete() && names_any(&values, &self.deleted())
     }
 }
 
@@ -87,10 +87,10 @@ impl RunPlan<'_> {
         if !stack.may_delete() {
             return Vec::new();
         }
-        let removed = stack.removed();
+        let deleted = stack.deleted();
         let dependents = self.edges.dependents([stack.key()]);
         let users_in = |other: &StackPlan| {
-            let lets_go = |step: &&Step| has_used(step, &removed) && !names_any(&step.desired, &removed);
+            let lets_go = |step: &&Step| has_used(step, &deleted) && !names_any(&step.desired, &deleted);
             let ids = other.plan().steps().filter(lets_go).map(|step| step.id.clone()).collect();
             Users { key: other.key().clone(), ids }
         };
@@ -105,8 +105,8 @@ impl RunPlan<'_> {
         for user in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
             for owner in self.stacks.iter().filter(|stack| stack.key() != user.key()) {
                 let deletes = owner.plan().steps().filter(|step| deletes_for_certain(step));
-                let removed = RemovedResources::from_steps(deletes, owner.record());
-                let Some((export, id)) = user.retired_user_of(&removed) else { continue };
+                let deleted = DeletedResources::from_steps(deletes, owner.record());
+                let Some((export, id)) = user.retired_user_of(&deleted) else { continue };
                 let message = format!(
                     "{} cannot delete a resource that `{id}` of {} refers to. `{id}` has left the app, but stays while \
                      other stacks import the retired export `{export}`",

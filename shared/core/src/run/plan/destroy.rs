@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::run::documents::config::RunConfig;
 use crate::run::intent::destroy_intent;
-use crate::run::moves::{Moves, taken_back};
+use crate::run::moves::{Moves, reversed_moves};
 use crate::run::steps::resolve::FoundRecords;
 use crate::run::steps::rules::Rules;
 use crate::stack_plan::{self, Retained};
@@ -40,7 +40,7 @@ impl<'c> RunPlan<'c> {
         let stacks = found.into_iter().map(|stack| stack.plan(account, &retained));
         let stacks = stacks.collect::<Result<Vec<StackPlan>>>()?;
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
-        let moves = Moves { decided: taken_back(&records, &retained), ..Moves::default() };
+        let moves = Moves { decided: reversed_moves(&records, &retained), ..Moves::default() };
         let rules = if rules.concern(&config.stacks()) { rules } else { &Rules::default() };
         Ok(Self::new(config, Guards::for_destroy(task, rules), stacks, moves, &FormerProducers::new()))
     }

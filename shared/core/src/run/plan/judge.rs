@@ -417,9 +417,9 @@ impl RunPlan<'_> {
             // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
             Action::Rollback if stack.record().is_new() => None,
             Action::Rollback => {
-                let restoration = self.deployments().find_map(|deployment| deployment.stack.restoration());
+                let rollback_resources = self.deployments().find_map(|deployment| deployment.stack.rollback_resources());
                 let rollback_to =
-                    restoration.map_or_else(|| "RUN~1".to_owned(), |restoration| restoration.point.name());
+                    rollback_resources.map_or_else(|| "RUN~1".to_owned(), |rollback_resources| rollback_resources.point.name());
                 Some(error.hint(format!(
                     "the rollback would destroy this stack: roll back only the other stacks, or deploy it with \
                      `terminationProtection: false` and then run {}",

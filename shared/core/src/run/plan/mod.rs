@@ -9,7 +9,6 @@
 //! refuses a loss of data, `guards` has the approvals, and `owners` decides which app owns a stack.
 
 mod alarms;
-mod around;
 mod bound;
 mod consumers;
 mod data;
@@ -32,6 +31,7 @@ mod snapshots;
 mod successors;
 #[cfg(test)]
 mod tests;
+mod view_context;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};

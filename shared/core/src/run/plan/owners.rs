@@ -81,9 +81,9 @@ impl RunPlan<'_> {
         let mut errors = Vec::new();
         for moved in self.moves.decided.iter().filter(|moved| holds_data(&moved.type_name)) {
             let [from, to] = [&moved.from, &moved.to]
-                .map(|place| RecordKey::new(place.stack.clone(), moved.region.clone()));
+                .map(|location| RecordKey::new(location.stack.clone(), moved.region.clone()));
             let is_exposed = self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
-            // A destroy only takes moves back.
+            // A destroy only reverses moves.
             let is_exempt = self.config.deploy().is_err();
             if !is_exposed || is_exempt || self.guards.data.allowed.contains(&moved.from.to_string()) {
                 continue;

@@ -89,7 +89,7 @@ impl<'c> RunPlanner<'c> {
                 return;
             }
             Ok(planned) => {
-                self.takes_away |= !planned.removed.is_empty();
+                self.takes_away |= !planned.deleted.is_empty();
                 self.certainty.add(&stack, planned, !planned.plan.has_steps());
                 for (path, part) in &planned.parts {
                     self.planned_stacks.plan(&path.record_key(&key), &part.listing);

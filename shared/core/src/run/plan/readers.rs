@@ -14,11 +14,11 @@ use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::next_command::NextCommand;
 use crate::references::abridged;
+use crate::references::deleted::DeletedResources;
 use crate::references::edges::{EdgeKind, Edges, Extract};
 use crate::references::export_state::lock_of;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Reader};
-use crate::references::removed::RemovedResources;
 use crate::references::scan;
 use crate::run::documents::plan_outline::PlanOutline;
 use crate::run::documents::saved_plan::Basis;
@@ -42,13 +42,13 @@ enum NextValue {
 
 /// The resources that are going to be deleted in the stacks from which a value may come.
 struct Losses {
-    removed: Vec<RemovedResources>,
+    deleted: Vec<DeletedResources>,
     has_replacement: bool,
 }
 
 impl Losses {
     fn are_named_by(&self, value: &Value) -> bool {
-        self.removed.iter().any(|removed| removed.found_in(value).next().is_some())
+        self.deleted.iter().any(|deleted| deleted.found_in(value).next().is_some())
     }
 }
 
@@ -83,8 +83,8 @@ impl StackPlan {
     }
 
     /// Returns the resources that the plan deletes, or may delete.
-    pub(super) fn removed(&self) -> RemovedResources {
-        RemovedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
+    pub(super) fn deleted(&self) -> DeletedResources {
+        DeletedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
     }
 
     /// Whether the plan may delete a resource that outputs of its former stacks have named.
@@ -150,7 +150,7 @@ impl StackPlan {
         // No record says what an earlier value names, so it may be anything.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
-            Match::Other => !losses.removed.is_empty(),
+            Match::Other => !losses.deleted.is_empty(),
             Match::Unknown => self.deletes_leftovers(),
         };
         if may_lose_earlier_value {
@@ -233,10 +233,10 @@ impl RunPlan<'_> {
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
-        let removed = stack.removed();
+        let deleted = stack.deleted();
         // The handler of a custom resource may be in any stack on which that depends.
         let needs_it = |other: &Deployment| {
-            other.deletes_custom_resource() || other.planned.plan.steps().any(|step| has_used(step, &removed))
+            other.deletes_custom_resource() || other.planned.plan.steps().any(|step| has_used(step, &deleted))
         };
         self.deployments().any(|other| {
             readers.contains(other.stack.key()) && other.gives_up_values()
@@ -340,7 +340,7 @@ impl RunPlan<'_> {
         let stacks: Vec<&StackPlan> =
             self.stacks.iter().filter(|stack| stack.may_delete() && counts(stack)).collect();
         Losses {
-            removed: stacks.iter().map(|stack| stack.removed()).collect(),
+            deleted: stacks.iter().map(|stack| stack.deleted()).collect(),
             has_replacement: stacks.iter().flat_map(|stack| &stack.plan().applies).any(replaces_for_certain),
         }
     }

@@ -9,21 +9,21 @@ use super::{RunPlan, StackPlan};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::references::removed::RemovedResources;
+use crate::references::deleted::DeletedResources;
 use crate::stack_plan::changes::snapshots::{Capture, has_sources};
 use crate::stack_plan::{Operation, Step};
 
 /// A resource in a stack of the run.
 #[derive(Clone, Copy)]
-struct Place<'p> {
+struct ResourceInRun<'p> {
     key: &'p RecordKey,
     id: &'p ResourceAddress,
 }
 
 pub(super) struct StrandedSnapshot<'p> {
-    snapshot: Place<'p>,
+    snapshot: ResourceInRun<'p>,
     /// The function, API or state machine that loses the name.
-    source: Place<'p>,
+    source: ResourceInRun<'p>,
     /// The stack that deletes the resource, and the logical id of that.
     deleted: (&'p RecordKey, String),
 }
@@ -76,9 +76,9 @@ impl RunPlan<'_> {
                 [state.properties(), &step.desired].map(|properties| Value::from(properties.to_string()));
             for stack in &deleting {
                 let steps = stack.plan().steps().filter(|step| deletes_for_certain(step));
-                let removed = RemovedResources::from_steps(steps, stack.record());
+                let deleted = DeletedResources::from_steps(steps, stack.record());
                 let lost =
-                    removed.found_in(&before).find(|id| removed.found_in(&after).all(|kept| kept != *id));
+                    deleted.found_in(&before).find(|id| deleted.found_in(&after).all(|kept| kept != *id));
                 stranded.extend(lost.map(|id| StrandedSnapshot {
                     snapshot,
                     source,
@@ -90,7 +90,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns the snapshots that stay as they are, each with a source that is updated and the step for that.
-    fn outdated_snapshots(&self) -> Vec<(Place<'_>, Place<'_>, &Step)> {
+    fn outdated_snapshots(&self) -> Vec<(ResourceInRun<'_>, ResourceInRun<'_>, &Step)> {
         let updates = |step: &&Step| step.operation == Operation::Update;
         let updating: Vec<&StackPlan> = self
             .stacks
@@ -112,8 +112,10 @@ impl RunPlan<'_> {
                 for owner in updating.iter().filter(|owner| owner.key().region == stack.key().region) {
                     for (source, _) in capture.sources(owner.record()) {
                         let step = owner.plan().applies.iter().filter(updates).find(|step| step.id == source);
-                        let places =
-                            (Place { key: stack.key(), id: address }, Place { key: owner.key(), id: source });
+                        let places = (
+                            ResourceInRun { key: stack.key(), id: address },
+                            ResourceInRun { key: owner.key(), id: source },
+                        );
                         found.extend(step.map(|step| (places.0, places.1, step)));
                     }
                 }

@@ -159,7 +159,7 @@ impl StackPlan {
     }
 
     fn is_rolled_back(&self) -> bool {
-        self.deployment().is_some_and(|deployment| deployment.stack.restoration().is_some())
+        self.deployment().is_some_and(|deployment| deployment.stack.rollback_resources().is_some())
     }
 
     /// Returns the ids of the resources on record that use a store.

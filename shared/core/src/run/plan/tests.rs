@@ -12,7 +12,7 @@ use crate::references::imported::Imported;
 use crate::references::planned_stacks::{Ahead, PlannedStacks};
 use crate::references::readers::tests::{extract, reading};
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, StackOfLevel, Task};
-use crate::run::moves::{Mover, changes, taken_back};
+use crate::run::moves::{Mover, changes, reversed_moves};
 use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::steps::alarm_monitoring::AlarmProblem;
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
@@ -598,7 +598,7 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let listed = ["Jobs".parse().unwrap()];
     let retained = crate::stack_plan::Retained { listed: &listed, all: false };
-    assert_eq!(taken_back(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
+    assert_eq!(reversed_moves(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
 
     let moves = &plan.moves.decided;
     for change in changes::departures(&key("New"), &new, moves) {

@@ -11,7 +11,7 @@ use crate::references::scan;
 use crate::run::moves::Move;
 use crate::stack_plan::denying;
 use crate::stack_plan::view::{
-    self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView,
+    self, AmbiguousMove, Identifiers, KnownResources, MoveView, StackView, ViewContext,
 };
 
 impl Deployment {
@@ -70,9 +70,9 @@ impl RunPlan<'_> {
         let mut views = Vec::new();
         for stack in &self.stacks {
             let mut shown = match &stack.work {
-                Work::Deploy(deployment) => self.around_deployment(deployment, external),
+                Work::Deploy(deployment) => self.deployment_view_context(deployment, external),
                 Work::Destroy(destruction) => {
-                    Around { account: Some(destruction.account.to_string()), ..Around::default() }
+                    ViewContext { account: Some(destruction.account.to_string()), ..ViewContext::default() }
                 }
             };
             shown.paths.clone_from(&stack.paths);
@@ -113,7 +113,7 @@ impl RunPlan<'_> {
         views
     }
 
-    fn around_deployment(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Around {
+    fn deployment_view_context(&self, deployment: &Deployment, external: &ExternalState<'_>) -> ViewContext {
         let Deployment { stack, planned } = deployment;
         let key = stack.key();
         let changes_exports =
@@ -121,7 +121,7 @@ impl RunPlan<'_> {
         let moves = self.moves.decided.iter().filter(|moved| moved.leaves(key) || moved.enters(key));
         let offered = self.moves.offered.iter().filter(|offer| offer.leaves(key));
         let ambiguous = self.moves.ambiguities.iter().filter(|ambiguity| ambiguity.key == *key);
-        Around {
+        ViewContext {
             moves: moves.map(|moved| self.shown_move(moved)).collect(),
             offered: offered.map(|offer| self.shown_move(offer)).collect(),
             ambiguous: ambiguous
@@ -129,7 +129,7 @@ impl RunPlan<'_> {
                 .collect(),
             importers: if changes_exports { self.importers_in(&key.region) } else { BTreeMap::new() },
             unnamed_stage: stack.stack.inputs.config.unnamed_stage.clone(),
-            ..stack.around(planned, &deployment.consumers(external))
+            ..stack.view_context(planned, &deployment.consumers(external))
         }
     }
 

@@ -60,7 +60,7 @@ impl Position {
 #[serde(rename_all = "camelCase")]
 pub struct WaitingRun {
     #[serde(flatten)]
-    pub place: Position,
+    pub position: Position,
     pub operation: RunOperation,
     pub stacks: Vec<RecordKey>,
     /// When the run asked for its stacks for the first time.
@@ -108,7 +108,7 @@ impl Format for WaitingRun {
 impl WaitingRun {
     /// Creates the document of a run that asks for its stacks at the time `now`.
     pub fn new(
-        place: Position,
+        position: Position,
         operation: RunOperation,
         stacks: Vec<RecordKey>,
         timeout: LockTimeout,
@@ -117,7 +117,7 @@ impl WaitingRun {
         let until = now + Duration::from_secs(timeout.lock_wait_seconds.into());
         let supersede = timeout.supersede;
         Self {
-            place,
+            position,
             operation,
             stacks,
             since: now,
@@ -130,8 +130,8 @@ impl WaitingRun {
     }
 
     /// Creates the document of a deploy that has yet to read its assembly. It may want any stack, so it counts only for a short time.
-    pub fn while_reading(place: Position, now: Timestamp) -> Self {
-        Self { until: now, ..Self::while_publishing(place, Vec::new(), now) }
+    pub fn while_reading(position: Position, now: Timestamp) -> Self {
+        Self { until: now, ..Self::while_publishing(position, Vec::new(), now) }
     }
 
     pub const fn is_reading(&self) -> bool {
@@ -139,9 +139,9 @@ impl WaitingRun {
     }
 
     /// Creates the document of a deploy that has yet to publish its assets. It replaces no other run, because that may still fail.
-    pub fn while_publishing(place: Position, stacks: Vec<RecordKey>, now: Timestamp) -> Self {
+    pub fn while_publishing(position: Position, stacks: Vec<RecordKey>, now: Timestamp) -> Self {
         let timeout = LockTimeout { lock_wait_seconds: LONGEST_WAIT, supersede: false };
-        Self { is_publishing: true, ..Self::new(place, RunOperation::Deploy, stacks, timeout, now) }
+        Self { is_publishing: true, ..Self::new(position, RunOperation::Deploy, stacks, timeout, now) }
     }
 
     /// Returns this new document with what an earlier one of the same run has settled. The stacks are looked up each time.
@@ -163,7 +163,7 @@ impl WaitingRun {
     /// deploy does not do its work.
     pub fn replaces(&self, other: &Self) -> bool {
         self.supersede
-            && other.place < self.place
+            && other.position < self.position
             && other.operation == RunOperation::Deploy
             && other.superseded_by.is_none()
             && !other.is_reading()
@@ -175,7 +175,7 @@ impl WaitingRun {
         // No run fails because of one that may have nothing to do with it.
         let may_want_the_same = other.is_reading() && now < self.until;
 
-        other.place < self.place
+        other.position < self.position
             && (self.common_stack(other).is_some() || may_want_the_same)
             && other.superseded_by.is_none()
             && !self.replaces(other)
@@ -210,7 +210,7 @@ impl WaitingRun {
 
     /// Creates the error for a run that has to wait for `first`, which is in line before it.
     fn comes_after(&self, first: &Self) -> Error {
-        let Position { execution, .. } = &first.place;
+        let Position { execution, .. } = &first.position;
         if first.is_reading() {
             let message = format!(
                 "the execution `{execution}` was started earlier, and may need the same stacks: it is still \
@@ -258,13 +258,15 @@ pub fn decide(
     if let Some(by) = &own.superseded_by {
         return Turn::End(WaitingRun::superseded(by));
     }
-    let has_ended = |other: &WaitingRun| asked.get(&other.place) == Some(&Liveness::Ended);
+    let has_ended = |other: &WaitingRun| asked.get(&other.position) == Some(&Liveness::Ended);
     let before = others.iter().filter(|other| own.is_behind(other, now) && !has_ended(other));
-    let first = before.min_by_key(|other| &other.place);
+    let first = before.min_by_key(|other| &other.position);
     let reason = match (locked, first) {
         (Some(locked), _) => locked.clone(),
         (None, None) => return Turn::TakeLocks,
-        (None, Some(first)) if !asked.contains_key(&first.place) => return Turn::Ask(first.place.clone()),
+        (None, Some(first)) if !asked.contains_key(&first.position) => {
+            return Turn::Ask(first.position.clone());
+        }
         (None, Some(first)) => own.comes_after(first),
     };
     if now >= own.until {
@@ -287,17 +289,17 @@ mod tests {
         let keys: Vec<RecordKey> =
             stacks.split(' ').map(|stack| RecordKey::parse(stack, "us-east-1").unwrap()).collect();
         let started = Timestamp::from_millis(NOW - at * SECOND);
-        let place = Position { started, execution: format!("{} at {at}", keys[0].stack) };
+        let position = Position { started, execution: format!("{} at {at}", keys[0].stack) };
         let lock_timeout = LockTimeout { lock_wait_seconds: 600, supersede: false };
-        WaitingRun::new(place, RunOperation::Deploy, keys, lock_timeout, started)
+        WaitingRun::new(position, RunOperation::Deploy, keys, lock_timeout, started)
     }
 
     /// Returns a run that comes now.
     fn newcomer(stacks: &str, lock_wait_seconds: u32, supersede: bool) -> WaitingRun {
-        let place = Position { started: Timestamp::from_millis(NOW), execution: "me".into() };
+        let position = Position { started: Timestamp::from_millis(NOW), execution: "me".into() };
         let own = waiting(stacks, 0);
         WaitingRun::new(
-            place,
+            position,
             own.operation,
             own.stacks,
             LockTimeout { lock_wait_seconds, supersede },
@@ -313,10 +315,10 @@ mod tests {
                 Turn::TakeLocks => return "take locks".into(),
                 Turn::Wait { seconds, .. } => return format!("wait {seconds}"),
                 Turn::End(error) => return format!("{}: {}", error.code().name(), error.message()),
-                Turn::Ask(place) => {
-                    let is_over = ended.contains(&place.execution.as_str());
+                Turn::Ask(position) => {
+                    let is_over = ended.contains(&position.execution.as_str());
                     let liveness = if is_over { Liveness::Ended } else { Liveness::Running };
-                    assert_eq!(asked.insert(place, liveness), None, "nobody is asked about twice");
+                    assert_eq!(asked.insert(position, liveness), None, "nobody is asked about twice");
                 }
             }
         }
@@ -433,22 +435,22 @@ mod tests {
 
     #[test]
     fn places_sort_by_the_start_of_their_executions() {
-        let place = |started: i64, execution: &str| Position {
+        let position = |started: i64, execution: &str| Position {
             started: Timestamp::from_millis(started),
             execution: execution.into(),
         };
         let arn = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:nightly-7";
-        let key = place(NOW, arn).key("team/a");
+        let key = position(NOW, arn).key("team/a");
         assert_eq!(key, format!("cdkd-line/team/a/001796070352000/{arn}.json"));
-        assert_eq!(Position::from_key(&key, "team/a"), Some(place(NOW, arn)));
+        assert_eq!(Position::from_key(&key, "team/a"), Some(position(NOW, arn)));
         for (key, prefix) in [(key.as_str(), "team"), (key.as_str(), "cdkd"), ("cdkd-line/cdkd/1/e", "cdkd")]
         {
             assert_eq!(Position::from_key(key, prefix), None, "{key} {prefix}");
         }
-        let mut places = [place(10, "a"), place(9, "b"), place(9, "a")];
-        places.sort();
-        assert_eq!(places, [place(9, "a"), place(9, "b"), place(10, "a")]);
-        assert!(places.is_sorted_by_key(|place| place.key("cdkd")));
+        let mut positions = [position(10, "a"), position(9, "b"), position(9, "a")];
+        positions.sort();
+        assert_eq!(positions, [position(9, "a"), position(9, "b"), position(10, "a")]);
+        assert!(positions.is_sorted_by_key(|position| position.key("cdkd")));
     }
 
     #[test]

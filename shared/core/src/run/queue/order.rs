@@ -29,7 +29,7 @@ pub type Needs<'u> = (&'u RecordKey, Vec<&'u RecordKey>);
 /// The positions of stacks, each with that of one which it uses.
 type Pairs = BTreeSet<(usize, usize)>;
 
-/// Which stacks of a run use which others. There is never a circle.
+/// Which stacks of a run use which others. There is never a cycle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Uses {
     /// The stacks in the order of their keys. The other fields refer to them by their positions.
@@ -51,7 +51,7 @@ impl Uses {
     /// and entries that cannot be read, because the scan for consumers protects the producers, not this order.
     ///
     /// References are added in the order of the keys: imports, then resources that are held in other ways, then unfinished moves, then
-    /// reads of outputs, then mere dependencies. One that would close a circle is ignored.
+    /// reads of outputs, then mere dependencies. One that would close a cycle is ignored.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r Record)>,
@@ -59,13 +59,13 @@ impl Uses {
     ) -> Self {
         let stacks: BTreeSet<RecordKey> = stacks.into_iter().collect();
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
-        let place = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
-        let source = |stack: &str, region: &str| place(&RecordKey::parse(stack, region).ok()?);
+        let position = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
+        let source = |stack: &str, region: &str| position(&RecordKey::parse(stack, region).ok()?);
 
         let [mut strong, mut returning, mut moving, mut weak, mut declared] =
             std::array::from_fn(|_| BTreeSet::new());
         let records: Vec<(usize, &Record)> =
-            records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
+            records.into_iter().filter_map(|(key, record)| Some((position(key)?, record))).collect();
         let (mut held, mut exported) = if Safeguard::OrderByHolds.is_on() {
             consumers_and_owners(&stacks, &records)
         } else {
@@ -89,7 +89,7 @@ impl Uses {
             let region = stacks[user].region.as_str();
             moving.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
             if operation == RunOperation::Destroy {
-                // A destroy takes such a move back, so the old stack has the resource.
+                // A destroy reverses such a move, so the old stack has the resource.
                 let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
                 let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
                 returning.extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
@@ -127,12 +127,12 @@ impl Uses {
         uses
     }
 
-    /// Adds edges that are not on record, unless they would close a circle.
+    /// Adds edges that are not on record, unless they would close a cycle.
     #[must_use]
     pub fn and(mut self, edges: impl IntoIterator<Item = Edge>) -> Self {
         for edge in edges {
-            let places = [&edge.consumer, &edge.producer].map(|key| self.stacks.binary_search(key));
-            if let [Ok(user), Ok(producer)] = places
+            let positions = [&edge.consumer, &edge.producer].map(|key| self.stacks.binary_search(key));
+            if let [Ok(user), Ok(producer)] = positions
                 && !self.reaches(producer, user)
             {
                 self.add(user, producer);
@@ -158,8 +158,8 @@ impl Uses {
         levels
     }
 
-    fn named(&self, places: &BTreeSet<usize>) -> Vec<&RecordKey> {
-        places.iter().map(|at| &self.stacks[*at]).collect()
+    fn named(&self, positions: &BTreeSet<usize>) -> Vec<&RecordKey> {
+        positions.iter().map(|at| &self.stacks[*at]).collect()
     }
 
     /// Returns the stacks that a stack uses, without those that it also uses through others.
@@ -329,7 +329,7 @@ mod tests {
             // A nested stack counts as its root, both as consumer and as producer.
             ("A B", "B~C>A~D A~D>A~E", "A:1[B] B:0[]"),
             ("A B C D", "B>A C>A D>B D>C", "A:2[B,C] B:1[D] C:1[D] D:0[]"),
-            // A circle is broken at the reference that comes last.
+            // A cycle is broken at the reference that comes last.
             ("A B", "A>B B>A", "A:0[] B:1[A]"),
             ("A B C", "A>B B>C C>A", "A:0[] B:1[A] C:2[B]"),
             ("A B", "B~>A", "A:1[B] B:0[]"),

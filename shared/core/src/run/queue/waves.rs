@@ -113,7 +113,7 @@ pub struct Item {
     pub followers: Vec<String>,
     /// In a clean-up: whether nothing has ruled it out so far.
     pub cleaned: bool,
-    /// In an undo: whether a stack of an earlier wave may still use its new resources.
+    /// In a rollback: whether a stack of an earlier wave may still use its new resources.
     #[serde(rename = "isNeeded", skip_serializing_if = "std::ops::Not::not")]
     pub is_needed: bool,
 }
@@ -245,7 +245,7 @@ impl WaveQueue {
     }
 
     /// Returns the next wave with its pass. It is empty if all stacks are through. After a deploy, its clean-up follows, and
-    /// after a restore the rest of the undo.
+    /// after a restore the rest of the rollback.
     pub fn next_wave(&mut self, pass: Pass, per_wave: usize) -> (Pass, Vec<Item>) {
         let wave = self.next_wave_of(pass, per_wave);
         match pass {
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn stacks_are_undone_consumers_first_and_keep_what_a_consumer_needs_whose_undo_has_failed() {
+    fn stacks_are_rolled_back_consumers_first_and_keep_what_a_consumer_needs_whose_rollback_has_failed() {
         let holds =
             |item: &Item| StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() };
         for failing in ["", "n2"] {

@@ -1,5 +1,5 @@
 //! A deploy may take several attempts. Only the state before the first one is a state that somebody has wanted, so a rollback
-//! undoes them together.
+//! reverses them together.
 
 use std::collections::BTreeSet;
 
@@ -194,7 +194,7 @@ impl<'l> Attempts<'l> {
         (merged_run, merged)
     }
 
-    /// If each attempt has undone itself, returns a notice that names the release which is live, and how to undo that.
+    /// If each attempt has rolled itself back, returns a notice that names the release which is live, and how to roll that back.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -206,7 +206,7 @@ impl<'l> Attempts<'l> {
     ) -> Result<Option<String>, R::Error> {
         for (run, _) in self.all() {
             for (stack, key, _) in entries_of(run, log).into_iter().filter(|(stack, ..)| named.have(stack)) {
-                if log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_undone {
+                if log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_rolled_back {
                     return Ok(None);
                 }
             }
@@ -249,7 +249,7 @@ impl<'l> Attempts<'l> {
         self.all().enumerate().map(notice).collect()
     }
 
-    /// Returns the first of the earlier attempts that has changed a deployed stack, and has not undone that itself.
+    /// Returns the first of the earlier attempts that has changed a deployed stack, and has not rolled that back itself.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -261,7 +261,7 @@ impl<'l> Attempts<'l> {
         for (run, _) in self.earlier.iter().rev() {
             for (stack, key, _) in entries_of(run, log) {
                 if matches!(key.before, Before::Revision(_))
-                    && !reader.read_entry(stack, key).await?.is_undone
+                    && !reader.read_entry(stack, key).await?.is_rolled_back
                 {
                     return Ok(Some(run));
                 }
@@ -369,7 +369,7 @@ pub(super) async fn is_complete<R: LogReader>(
 
         let stored = reader.read_entry(stack, key).await?;
         let had_other_revision = stored.entry.revision.map_or(Before::New, Before::Revision) != key.before;
-        if had_other_revision || stored.is_undone || summary.marks_completion {
+        if had_other_revision || stored.is_rolled_back || summary.marks_completion {
             return Ok(false);
         }
     }

@@ -15,7 +15,7 @@ use crate::timestamp::Timestamp;
 /// How many later deploys of an app are read to see whether they have overtaken an incomplete one.
 const LATER_DEPLOYS: usize = 10;
 
-/// A run whose changes are live in some places, and that no later run has completed or undone.
+/// A run whose changes are live in some places, and that no later run has completed or rolled back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartialDeploy {
@@ -24,7 +24,7 @@ pub struct PartialDeploy {
     /// The stacks that have published what the run has brought.
     pub finished: BTreeSet<RecordKey>,
     pub unfinished: BTreeSet<RecordKey>,
-    /// How these stacks are undone.
+    /// How these stacks are rolled back.
     pub way_back: Option<WayBack>,
 }
 
@@ -45,7 +45,9 @@ pub async fn live_commit<R: LogReader>(
     for key in history.entries.iter().rev() {
         if *afterwards == present && key.occasion == RunKind::Deploy {
             let stored = reader.read_entry(stack, key).await?;
-            if !stored.is_undone && stored.entry.revision.map(Before::Revision).as_ref() == Some(&present) {
+            if !stored.is_rolled_back
+                && stored.entry.revision.map(Before::Revision).as_ref() == Some(&present)
+            {
                 return Ok(Some(stored.entry.claims.commit).filter(|commit| !commit.is_empty()));
             }
         }
@@ -62,7 +64,7 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
     let mut found = Vec::new();
 
     for run in log.runs.iter().filter(|run| !log.is_marked_complete(run)) {
-        // A retry that has been undone leaves the stacks as this run has left them.
+        // A retry that has been rolled back leaves the stacks as this run has left them.
         let is_recent = |stack: &RecordKey| !has_complete_run_since(stack, run, log);
         if run.kind == RunKind::Redeploy || !run.changed.iter().any(is_recent) {
             continue;
@@ -131,11 +133,11 @@ async fn what_is_left<R: LogReader>(
 
         let stored = reader.read_entry(&stack, key).await?;
         let present = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
-        if !stored.is_undone && present == stored.entry.revision.map_or(Before::New, Before::Revision) {
+        if !stored.is_rolled_back && present == stored.entry.revision.map_or(Before::New, Before::Revision) {
             is_live = true;
             finished.insert(stack);
         } else if present == key.before {
-            is_live |= !stored.is_undone;
+            is_live |= !stored.is_rolled_back;
             unfinished.insert(stack);
         }
     }

@@ -1,6 +1,6 @@
 //! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/concepts/history.md` has the details.
 //!
-//! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are undone with it.
+//! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are rolled back with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
 //! 3. [`resources`] decides which resources each of them gets.
 
@@ -25,10 +25,10 @@ use crate::revision::log::{BEFORE, RollbackPoint};
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
 
-/// The value of `rollbackTo` that undoes the last deploy.
+/// The value of `rollbackTo` that rolls back the last deploy.
 pub const PREVIOUS: &str = "previous";
 
-/// Returns the command that takes stacks back to how they were before a run. [`way_back`] finds the run for a whole deploy.
+/// Returns the command that rolls stacks back to how they were before a run. [`way_back`] finds the run for a whole deploy.
 pub fn before_run<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, run: &str) -> NextCommand {
     NextCommand::rollback_to(stacks, &format!("{run}{BEFORE}"))
 }
@@ -44,11 +44,11 @@ pub struct Returning {
     pub record: Record,
     /// What it goes back to. A stack without one did not exist, and is destroyed.
     pub revision: Option<Revision>,
-    /// The history entries of the runs to undo, the oldest first.
-    pub undone: Vec<(EntryKey, StoredEntry)>,
+    /// The history entries of the runs to roll back, the oldest first.
+    pub rolled_back: Vec<(EntryKey, StoredEntry)>,
 }
 
-/// Returns a notice if a revision looks up SSM parameters, because a rollback does not undo what their new values have changed.
+/// Returns a notice if a revision looks up SSM parameters, because a rollback does not reverse what their new values have changed.
 pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String> {
     let looks_up = |template: &Value| {
         let mut parameters = template["Parameters"].as_object().into_iter().flatten();
@@ -69,18 +69,21 @@ pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String>
 }
 
 impl RollbackPoint {
-    /// Returns the entries of the runs that a rollback undoes. The key of the first names the revision to go
+    /// Returns the entries of the runs that a rollback reverses. The key of the first names the revision to go
     /// back to.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
-    pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
+    pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
         let stays =
             |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
-        let (kept, undone) = history.entries.split_at(history.entries.partition_point(stays));
+        let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(stays));
         // An entry that stays, or that of the target run itself, proves that trimming has removed nothing
-        // which has to be undone.
-        if kept.is_empty() && history.is_trimmed && undone.first().is_some_and(|first| !self.is_of(first)) {
+        // which has to be rolled back.
+        if kept.is_empty()
+            && history.is_trimmed
+            && rolled_back.first().is_some_and(|first| !self.is_of(first))
+        {
             return Err(refusal(format!(
                 "the history of {key} no longer reaches back to the deploy `{}`",
                 self.run
@@ -90,12 +93,12 @@ impl RollbackPoint {
                  installation sets how many deploys are kept",
             ));
         }
-        Ok(undone)
+        Ok(rolled_back)
     }
 
     /// Whether a run has changed a stack since, or its history is too short to tell.
     pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
-        !self.undone(key, history).is_ok_and(<[_]>::is_empty)
+        !self.rolled_back(key, history).is_ok_and(<[_]>::is_empty)
     }
 }
 

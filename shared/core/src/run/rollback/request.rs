@@ -14,7 +14,7 @@ use crate::revision::log::{Log, RollbackPoint};
 pub struct Target<'l> {
     pub attempts: Attempts<'l>,
     pub point: RollbackPoint,
-    /// Whether just the last deploy is undone.
+    /// Whether just the last deploy is rolled back.
     pub is_last_deploy: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Decides which resources the stacks of a rollback [go back to](crate::stack_plan::rollback::resources).
 //!
-//! The first entry that is undone lists them. For an entry of an earlier version of cdkd, they follow from
-//! the changes that the undone runs have planned, as far as these leave no doubt.
+//! The first entry that is rolled back lists them. For an entry of an earlier version of cdkd, they follow from
+//! the changes that the rolled-back runs have planned, as far as these leave no doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::{Log, RollbackPoint};
 use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
 use crate::stack_plan::rollback::resources::{
-    ResourceIdentities, Restoration, identity_of, published_resources,
+    ResourceIdentities, RollbackResources, identity_of, published_resources,
 };
 use crate::stack_plan::{Operation, replacement_policy};
 use crate::state::tree::NESTED;
@@ -26,23 +26,23 @@ use crate::state::{Origin, ResourceLocation, ResourceState};
 /// The physical ids that the input gives for resources, by their stacks and ids.
 pub type Given = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
 
-/// Returns the restoration of each stack.
+/// Returns the rollback resources of each stack.
 ///
 /// # Errors
-/// Returns `CannotRollBack` for each resource whose move the rollback would undo only in one of its two stacks, and for each that it
+/// Returns `CannotRollBack` for each resource whose move the rollback would reverse only in one of its two stacks, and for each that it
 /// would replace by an empty one although an earlier one may still exist.
-pub fn restorations(
+pub fn resources_by_stack(
     stacks: &BTreeMap<RecordKey, Returning>,
     point: &RollbackPoint,
     log: &Log,
     given: &Given,
-) -> Result<BTreeMap<RecordKey, Restoration>> {
-    let mut restorations = BTreeMap::new();
+) -> Result<BTreeMap<RecordKey, RollbackResources>> {
+    let mut resources_by_stack = BTreeMap::new();
     let mut errors = Vec::new();
 
     // A stack that has only started early has no entry of that run, but its producer has one.
-    let undone = stacks.values().flat_map(|stack| &stack.undone);
-    let undone_runs: BTreeSet<String> = undone.map(|(key, _)| key.run.clone()).collect();
+    let rolled_back = stacks.values().flat_map(|stack| &stack.rolled_back);
+    let rolled_back_runs: BTreeSet<String> = rolled_back.map(|(key, _)| key.run.clone()).collect();
 
     // Resources move only within a region, so each region is traced by itself.
     for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
@@ -51,27 +51,27 @@ pub fn restorations(
         let has_moves = past.has_moves();
         for (key, stack) in here {
             let resources = past.resources(&key.stack, stack);
-            let mut restoration = Restoration {
+            let mut rollback_resources = RollbackResources {
                 point: point.clone(),
                 retained: past.retained(&key.stack, &resources, log),
-                undone_runs: undone_runs.clone(),
+                rolled_back_runs: rolled_back_runs.clone(),
                 created: past.created(&key.stack),
                 has_moves,
                 resources,
             };
-            take_given(&mut restoration, stack, given.get(key), &point.run);
-            errors.extend(past.refusals_of_departures(&key.stack, &restoration, log));
-            errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &restoration));
-            restorations.insert(key.clone(), restoration);
+            take_given(&mut rollback_resources, stack, given.get(key), &point.run);
+            errors.extend(past.refusals_of_departures(&key.stack, &rollback_resources, log));
+            errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &rollback_resources));
+            resources_by_stack.insert(key.clone(), rollback_resources);
         }
         errors.extend(past.refusals_of_arrivals(point, log));
     }
-    Error::all(errors).map(|()| restorations)
+    Error::all(errors).map(|()| resources_by_stack)
 }
 
 /// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
 fn take_given(
-    restoration: &mut Restoration,
+    rollback_resources: &mut RollbackResources,
     stack: &Returning,
     given: Option<&IndexMap<ResourceAddress, PhysicalId>>,
     run: &str,
@@ -80,8 +80,8 @@ fn take_given(
         let Some(type_name) = stack.earlier_type(id) else { continue };
         let mut state = ResourceState::new(type_name, physical_id);
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
-        restoration.resources.insert(id.clone(), identity_of(&state));
-        restoration.retained.insert(id.clone(), state);
+        rollback_resources.resources.insert(id.clone(), identity_of(&state));
+        rollback_resources.retained.insert(id.clone(), state);
     }
 }
 
@@ -94,7 +94,7 @@ impl Returning {
 
     /// Returns the resources of the earlier deploy, if the history or the record lists them.
     fn listed(&self) -> Option<ResourceIdentities> {
-        match self.undone.first() {
+        match self.rolled_back.first() {
             _ if self.revision.is_none() => Some(ResourceIdentities::new()),
             Some((_, first)) => first.found.clone(),
             None => published_resources(&self.record),
@@ -102,16 +102,16 @@ impl Returning {
     }
 }
 
-/// What the undone runs have done to the resource that is now at some stack and logical id.
+/// What the rolled-back runs have done to the resource that is now at some stack and logical id.
 #[derive(Clone, Debug)]
 struct Way {
-    /// The place that its logical id had before the undone runs.
+    /// The place that its logical id had before the rolled-back runs.
     first: ResourceLocation,
-    /// The last step of an undone run that has given it a resource.
+    /// The last step of a rolled-back run that has given it a resource.
     last_step: Option<Operation>,
 }
 
-/// What the undone runs have planned in the stacks of one region.
+/// What the rolled-back runs have planned in the stacks of one region.
 struct Past<'p> {
     region: &'p Region,
     stacks: BTreeMap<&'p StackName, &'p Returning>,
@@ -131,7 +131,7 @@ fn hint_of_earlier_move(run: &str) -> String {
     format!("the move began in an earlier deploy; to undo that too, run {}", super::before_run([], run))
 }
 
-fn place(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
+fn location(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
     ResourceLocation::new(stack, address)
 }
 
@@ -140,7 +140,7 @@ impl<'p> Past<'p> {
         let mut entries = Vec::new();
         let mut owned = BTreeSet::new();
         for (name, stack) in &stacks {
-            entries.extend(stack.undone.iter().map(|(key, entry)| (key.at, *name, entry)));
+            entries.extend(stack.rolled_back.iter().map(|(key, entry)| (key.at, *name, entry)));
             let states = stack.record.resource_states().chain(stack.record.pending_resources());
             owned.extend(
                 states
@@ -159,13 +159,13 @@ impl<'p> Past<'p> {
     }
 
     fn way(&self, now: &ResourceLocation) -> Way {
-        let found = self.ways.iter().find(|(place, _)| place == now);
+        let found = self.ways.iter().find(|(location, _)| location == now);
         found.map_or_else(|| Way { first: now.clone(), last_step: None }, |(_, way)| way.clone())
     }
 
     fn set_way(&mut self, now: ResourceLocation, way: Way) {
-        self.ways.retain(|(place, _)| *place != now);
-        self.vacant.retain(|place| *place != now);
+        self.ways.retain(|(location, _)| *location != now);
+        self.vacant.retain(|location| *location != now);
         self.ways.push((now, way));
     }
 
@@ -175,14 +175,14 @@ impl<'p> Past<'p> {
             if !self.vacant.contains(from) {
                 self.vacant.push(from.clone());
                 let way = self.way(from);
-                self.ways.retain(|(place, _)| place != from);
+                self.ways.retain(|(location, _)| location != from);
                 self.set_way(to.clone(), way);
             }
         }
         for change in &stored.entry.changes {
-            let now = place(stack, ResourceAddress::borrowed(&change.logical_id));
+            let now = location(stack, ResourceAddress::borrowed(&change.logical_id));
             let way = self.way(&now);
-            // After an undone run has put another resource here, the retained one is no longer that of the
+            // After a rolled-back run has put another resource here, the retained one is no longer that of the
             // earlier deploy.
             if change.retained.is_some() && way.last_step.is_none() {
                 self.left.push((way.first.clone(), change));
@@ -211,7 +211,9 @@ impl<'p> Past<'p> {
     fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Way)> {
         let of = |(name, stack): (&&'p StackName, &&'p Returning)| {
             let states = stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED);
-            states.map(|(id, state)| (place(name, id), state, self.way(&place(name, id)))).collect::<Vec<_>>()
+            states
+                .map(|(id, state)| (location(name, id), state, self.way(&location(name, id))))
+                .collect::<Vec<_>>()
         };
         self.stacks.iter().flat_map(of)
     }
@@ -221,7 +223,7 @@ impl<'p> Past<'p> {
         if let Some(listed) = stack.listed() {
             return listed;
         }
-        // Without a list, only a resource that no undone run has created, replaced or adopted is certain to
+        // Without a list, only a resource that no rolled-back run has created, replaced or adopted is certain to
         // be the earlier one.
         let mut resources = ResourceIdentities::new();
         for (_, state, way) in
@@ -288,7 +290,7 @@ impl<'p> Past<'p> {
         retained
     }
 
-    /// Returns the identities of the resources of a stack that an undone run has created, and whose states do not say so.
+    /// Returns the identities of the resources of a stack that a rolled-back run has created, and whose states do not say so.
     fn created(&self, name: &StackName) -> BTreeSet<String> {
         let is_created = |way: &Way| matches!(way.last_step, Some(Operation::Create | Operation::Replace));
         let unknown = self.current().filter(|(now, state, _)| now.stack == *name && state.origin().is_none());
@@ -297,31 +299,37 @@ impl<'p> Past<'p> {
 
     /// Refuses the rollback for each resource that has moved to a stack outside of it, and would be created a
     /// second time.
-    fn refusals_of_departures(&self, name: &StackName, restoration: &Restoration, log: &Log) -> Vec<Error> {
+    fn refusals_of_departures(
+        &self,
+        name: &StackName,
+        rollback_resources: &RollbackResources,
+        log: &Log,
+    ) -> Vec<Error> {
         let mut errors = Vec::new();
         for (id, identity) in
-            restoration.resources.iter().filter(|(_, identity)| !self.owned.contains(*identity))
+            rollback_resources.resources.iter().filter(|(_, identity)| !self.owned.contains(*identity))
         {
             let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
             let is_attachment = |stack: &&Returning| {
                 stack.earlier_type(id).is_some_and(|type_name| facts(type_name).identity.is_attachment)
             };
             if self.has_history(&to.stack, log)
-                && !restoration.retained.contains_key(id)
+                && !rollback_resources.retained.contains_key(id)
                 && !self.stacks.get(name).is_some_and(is_attachment)
             {
                 let message = format!(
                     "`{}` has moved to `{to}`, and that stack is not part of the rollback",
-                    place(name, id)
+                    location(name, id)
                 );
-                let hint = if let Some(run) = self.last_run_before(&to.stack, &restoration.point, log) {
+                let hint = if let Some(run) = self.last_run_before(&to.stack, &rollback_resources.point, log)
+                {
                     hint_of_earlier_move(run)
                 } else {
                     let both =
                         [name, &to.stack].map(|stack| RecordKey::new(stack.clone(), self.region.clone()));
                     format!(
                         "roll back both stacks together: {}",
-                        NextCommand::rollback_to(&both, &restoration.point.name())
+                        NextCommand::rollback_to(&both, &rollback_resources.point.name())
                     )
                 };
                 errors.push(refusal(message).hint(hint));
@@ -330,18 +338,18 @@ impl<'p> Past<'p> {
         errors
     }
 
-    /// Returns the last run of a stack, if the rollback would have nothing to undo in it.
+    /// Returns the last run of a stack, if the rollback would have nothing to do in it.
     fn last_run_before<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
         let key = RecordKey::new(name.clone(), self.region.clone());
         let history = log.histories.get(&key).filter(|history| !point.has_changed(&key, history))?;
         Some(&history.entries.last()?.run)
     }
 
-    /// Returns the last run that has changed a stack and is not undone.
+    /// Returns the last run that has changed a stack and is not rolled back.
     fn last_kept_run<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
         let key = RecordKey::new(name.clone(), self.region.clone());
         let history = log.histories.get(&key)?;
-        Some(&history.entries.iter().rev().nth(point.undone(&key, history).ok()?.len())?.run)
+        Some(&history.entries.iter().rev().nth(point.rolled_back(&key, history).ok()?.len())?.run)
     }
 
     /// Refuses to remove each resource that has come from a stack which does not take it back. Either that stack is outside of the
@@ -360,7 +368,7 @@ impl<'p> Past<'p> {
                     .listed()
                     .is_some_and(|listed| listed.values().any(|listed| *listed == identity_of(state)))
             };
-            // What an undone run has created here is no longer the resource that had come.
+            // What a rolled-back run has created here is no longer the resource that had come.
             let is_created_here = way.last_step == Some(Operation::Create);
             let keeps_place =
                 |stack: &&Returning| has_place(stack) && (stack.listed().is_none() || is_created_here);
@@ -392,7 +400,11 @@ impl<'p> Past<'p> {
     }
 
     /// Refuses to replace a resource with data whose predecessor was retained, if the history does not say which one that is.
-    fn refusals_of_unknown_predecessors(&self, name: &StackName, restoration: &Restoration) -> Vec<Error> {
+    fn refusals_of_unknown_predecessors(
+        &self,
+        name: &StackName,
+        rollback_resources: &RollbackResources,
+    ) -> Vec<Error> {
         let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
             return Vec::new();
         };
@@ -403,7 +415,7 @@ impl<'p> Past<'p> {
             let was_retained = way.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
                 && replacement_policy(None, state, type_name).retains();
-            let is_known = restoration.retained.contains_key(id)
+            let is_known = rollback_resources.retained.contains_key(id)
                 || stack.record.pending_resources().any(|(other, _)| other == id);
             if was_retained && !is_known && stack.earlier_type(id) == Some(type_name) {
                 let message = format!(

@@ -25,7 +25,7 @@ pub struct RollbackScope<'a> {
     pub point: RollbackPoint,
     /// The [attempts](super::attempts) for which `run` stands.
     pub attempts: Vec<RollbackPoint>,
-    /// Whether only this run is to be undone. That concerns only the stacks which it has changed.
+    /// Whether only this run is to be rolled back. That concerns only the stacks which it has changed.
     pub is_last: bool,
     pub named: NamedStacks,
     /// The app for which the caller asks.
@@ -50,10 +50,10 @@ pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
 }
 
 /// Returns the app that owns a stack. One that is gone belongs to the app of its last run.
-fn owner_of(record: &Record, undone: &[(EntryKey, StoredEntry)]) -> Option<String> {
+fn owner_of(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<String> {
     match record.deploy() {
         Some(deploy) => deploy.app.map(|app| app.name),
-        None => undone.last().and_then(|(_, stored)| stored.entry.app.clone()),
+        None => rolled_back.last().and_then(|(_, stored)| stored.entry.app.clone()),
     }
 }
 
@@ -89,8 +89,12 @@ impl<'a> RollbackScope<'a> {
             return Vec::new();
         }
         let creator = |(key, history): (&'a RecordKey, &'a History)| {
-            let first =
-                self.point.undone(key, history).ok()?.first().filter(|entry| entry.before == Before::New)?;
+            let first = self
+                .point
+                .rolled_back(key, history)
+                .ok()?
+                .first()
+                .filter(|entry| entry.before == Before::New)?;
             Some((key, self.log.run_of(first)?))
         };
         self.log.histories.iter().filter(|(key, _)| !self.is_of_deploy(key)).filter_map(creator).collect()
@@ -152,17 +156,17 @@ impl<'a> RollbackScope<'a> {
         meant.filter(|(key, history)| !self.was_deployed_beside(key, history)).collect()
     }
 
-    /// Returns the entries that the rollback undoes in a stack.
+    /// Returns the entries that the rollback reverses in a stack.
     ///
     /// # Errors
-    /// Returns the errors of [`RollbackPoint::undone`], and `CannotRollBack` if only the last deploy is to be undone, and
+    /// Returns the errors of [`RollbackPoint::rolled_back`], and `CannotRollBack` if only the last deploy is to be rolled back, and
     /// another run has deployed the stack since.
-    pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        let undone = self.point.undone(key, history)?;
+    pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
+        let rolled_back = self.point.rolled_back(key, history)?;
 
         if self.is_last
             && let Some(later) =
-                undone.iter().find(|entry| !self.is_attempt(entry) && entry.occasion.is_deploy())
+                rolled_back.iter().find(|entry| !self.is_attempt(entry) && entry.occasion.is_deploy())
         {
             let message = format!(
                 "the deploy `{}` changed {key} after the deploy to be undone, `{}`",
@@ -170,7 +174,7 @@ impl<'a> RollbackScope<'a> {
             );
             return Err(refusal(message).hint(format!("to undo both, add `--to {}`", self.point.name())));
         }
-        Ok(undone)
+        Ok(rolled_back)
     }
 
     /// Returns a warning if a stack does not go back, because it is no longer the same stack of the same app.
@@ -178,13 +182,13 @@ impl<'a> RollbackScope<'a> {
         &self,
         key: &RecordKey,
         record: &Record,
-        undone: &[(EntryKey, StoredEntry)],
+        rolled_back: &[(EntryKey, StoredEntry)],
     ) -> Option<String> {
-        let why = if self.is_other_stack(key, undone) {
+        let why = if self.is_other_stack(key, rolled_back) {
             "cdkd stopped managing it since then, and the current stack with that name has a separate history"
                 .to_owned()
-        } else if self.is_of_other_app(key, record, undone) {
-            owner_of(record, undone).map_or_else(
+        } else if self.is_of_other_app(key, record, rolled_back) {
+            owner_of(record, rolled_back).map_or_else(
                 || "another app has deployed it since".to_owned(),
                 |app| format!("it belongs to the app `{app}`"),
             )
@@ -194,8 +198,8 @@ impl<'a> RollbackScope<'a> {
         Some(self.left_behind(key, &why))
     }
 
-    fn is_other_stack(&self, key: &RecordKey, undone: &[(EntryKey, StoredEntry)]) -> bool {
-        let Some((first, _)) = undone.first() else { return false };
+    fn is_other_stack(&self, key: &RecordKey, rolled_back: &[(EntryKey, StoredEntry)]) -> bool {
+        let Some((first, _)) = rolled_back.first() else { return false };
         let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
         // The stack existed at the rollback point, yet a later run has found none. So it was destroyed in
         // between, also if that run has only repeated a failed one.
@@ -203,7 +207,7 @@ impl<'a> RollbackScope<'a> {
             return true;
         }
         // A pruned stack is still the same if its own app or a rollback has brought it back.
-        undone.windows(2).any(|pair| {
+        rolled_back.windows(2).any(|pair| {
             let [(_, last), (next, created)] = pair else { return false };
             let is_of_app =
                 |other: RecordKey| other != *key && self.summary.chosen().any(|stack| stack.key() == other);
@@ -218,12 +222,17 @@ impl<'a> RollbackScope<'a> {
         })
     }
 
-    fn is_of_other_app(&self, key: &RecordKey, record: &Record, undone: &[(EntryKey, StoredEntry)]) -> bool {
-        let owner = owner_of(record, undone);
+    fn is_of_other_app(
+        &self,
+        key: &RecordKey,
+        record: &Record,
+        rolled_back: &[(EntryKey, StoredEntry)],
+    ) -> bool {
+        let owner = owner_of(record, rolled_back);
         let member = self.summary.stack(key);
         let is_chosen = member.is_none_or(|stack| !stack.is_dependency);
         // The caller's app counts only for a deploy from before it had a name. Otherwise the rollback of a pull request, started in
-        // the folder of the app, would undo the deploys of production.
+        // the folder of the app, would roll back the deploys of production.
         let is_of_caller = owner.is_some()
             && owner.as_deref() == self.app
             && (self.summary.app.is_none() && is_chosen || self.names_stacks());
@@ -231,13 +240,14 @@ impl<'a> RollbackScope<'a> {
             || is_of_caller
             || owner.is_none() && is_chosen
             || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
-        // What the app itself has done to a dependency is undone, as long as its owner has not deployed it since.
+        // What the app itself has done to a dependency is rolled back, as long as its owner has not deployed it since.
         let is_by_app = |entry: &EntryKey| {
             self.is_attempt(entry)
                 || self.run.owner.is_some()
                     && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
         };
-        let mut deploys = undone.iter().map(|(entry, _)| entry).filter(|entry| entry.occasion.is_deploy());
+        let mut deploys =
+            rolled_back.iter().map(|(entry, _)| entry).filter(|entry| entry.occasion.is_deploy());
         !is_own && !deploys.all(is_by_app)
     }
 
@@ -252,7 +262,7 @@ impl<'a> RollbackScope<'a> {
         if self.names_stacks() || stacks.is_empty() {
             return Ok(());
         }
-        let is_own = |stack: &Returning| owner_of(&stack.record, &stack.undone).as_deref() == Some(app);
+        let is_own = |stack: &Returning| owner_of(&stack.record, &stack.rolled_back).as_deref() == Some(app);
         if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_own) {
             return Ok(());
         }
@@ -263,7 +273,7 @@ impl<'a> RollbackScope<'a> {
         .hint("name the stacks to roll back, or run the command in the folder of the app that was deployed"))
     }
 
-    /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is its first entry that is undone.
+    /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is its first entry that is rolled back.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the stack existed without a revision.
@@ -306,7 +316,7 @@ impl<'a> RollbackScope<'a> {
         missing
     }
 
-    /// Returns the stacks from which an undone run has moved resources, and that have no entry of it. Earlier versions of cdkd write
+    /// Returns the stacks from which a rolled-back run has moved resources, and that have no entry of it. Earlier versions of cdkd write
     /// that only in the turn of a stack. Each has the logical ids that the resources had there.
     pub fn missing_sources(
         &self,
@@ -314,7 +324,7 @@ impl<'a> RollbackScope<'a> {
     ) -> BTreeMap<RecordKey, Vec<ResourceAddress>> {
         let mut missing = BTreeMap::<RecordKey, Vec<ResourceAddress>>::new();
         for (key, stack) in stacks {
-            for moved in stack.undone.iter().flat_map(|(_, stored)| &stored.entry.moves) {
+            for moved in stack.rolled_back.iter().flat_map(|(_, stored)| &stored.entry.moves) {
                 let source = RecordKey::new(moved.from.stack.clone(), key.region.clone());
                 missing.entry(source).or_default().push(moved.from.address().to_string().into());
             }

@@ -106,7 +106,7 @@ impl NamedStacks {
     }
 }
 
-/// Whose last deploy a rollback undoes. Unless the input names stacks, it is that of the app or of the
+/// Whose last deploy a rollback reverses. Unless the input names stacks, it is that of the app or of the
 /// caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deployer {
@@ -151,7 +151,7 @@ impl LastDeploy {
 
         let named = if self.deployer == Deployer::Anybody { &self.stacks } else { &NamedStacks::default() };
         let attempts = Attempts::up_to(last, named, log, reader).await?;
-        self.check_is_not_undone(log, &attempts, reader).await?;
+        self.check_is_not_rolled_back(log, &attempts, reader).await?;
         Ok(attempts)
     }
 
@@ -287,9 +287,9 @@ impl LastDeploy {
         ))
     }
 
-    /// Refuses to undo the last deploy if a rollback has already gone back further. The stacks would move
+    /// Refuses to roll back the last deploy if a rollback has already gone back further. The stacks would move
     /// forward again.
-    async fn check_is_not_undone<R: LogReader>(
+    async fn check_is_not_rolled_back<R: LogReader>(
         &self,
         log: &Log,
         attempts: &Attempts<'_>,
@@ -309,12 +309,14 @@ impl LastDeploy {
             let Some(point) = reader.read_summary(rollback).await?.returns_to else { continue };
 
             for key in &stacks {
-                let undone = log
+                let rolled_back = log
                     .histories
                     .get(key)
-                    .and_then(|history| point.undone(key, history).ok())
+                    .and_then(|history| point.rolled_back(key, history).ok())
                     .unwrap_or_default();
-                if undone.iter().any(|entry| entry.time() < attempts.first().at && entry.occasion.is_deploy())
+                if rolled_back
+                    .iter()
+                    .any(|entry| entry.time() < attempts.first().at && entry.occasion.is_deploy())
                 {
                     let message = format!(
                         "the rollback `{}` already rolled back the last deploy of {key}, and earlier ones too",

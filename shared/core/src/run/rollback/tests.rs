@@ -5,7 +5,7 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 
 use super::attempts::LogReader;
-use super::resources::{Given, restorations};
+use super::resources::{Given, resources_by_stack};
 use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
@@ -13,7 +13,7 @@ use crate::address::StackPath;
 use crate::revision::history::{self, Before, RunKind};
 use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
-use crate::stack_plan::rollback::resources::{Restoration, identity_of};
+use crate::stack_plan::rollback::resources::{RollbackResources, identity_of};
 use crate::state::{AppMembership, Deploy, ResourceState};
 use crate::timestamp::Timestamp;
 
@@ -35,7 +35,7 @@ fn revision() -> Before {
 /// The runs of an account, all by the same caller.
 #[derive(Default)]
 struct Account {
-    places: Vec<String>,
+    object_keys: Vec<String>,
     summaries: BTreeMap<i64, DeploySummary>,
     /// How many summaries the last search has read.
     reads: Cell<usize>,
@@ -54,13 +54,14 @@ impl Account {
             }));
             if stack.contains(['+', '~']) {
                 let before = if is_new { Before::New } else { revision() };
-                self.places.push(entry_key(at, kind, before).place(&key(name), "cdkd"));
+                self.object_keys.push(entry_key(at, kind, before).object_key(&key(name), "cdkd"));
             }
         }
         let run = entry_key(at, kind, Before::New).run;
-        self.places.push(completion_marker("cdkd", &run, Timestamp::from_millis(at)));
-        self.places.push(
-            LogKey { at: Timestamp::from_millis(at), kind, owner: owner_of(app, "ci"), run }.place("cdkd"),
+        self.object_keys.push(completion_marker("cdkd", &run, Timestamp::from_millis(at)));
+        self.object_keys.push(
+            LogKey { at: Timestamp::from_millis(at), kind, owner: owner_of(app, "ci"), run }
+                .object_key("cdkd"),
         );
         let summary =
             json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed, "marksCompletion": true });
@@ -78,29 +79,35 @@ impl Account {
         let summary: DeploySummary =
             serde_json::from_value(json!({ "stacks": listed.collect::<Value>() })).unwrap();
 
-        self.places.push(confirmation_key("cdkd", "unchanged", &summary.keys(), Timestamp::from_millis(at)));
+        self.object_keys.push(confirmation_key(
+            "cdkd",
+            "unchanged",
+            &summary.keys(),
+            Timestamp::from_millis(at),
+        ));
         self.summaries.insert(at, summary);
         self
     }
 
     /// Takes the completion marker from the last run.
     fn incomplete(mut self) -> Self {
-        self.places.remove(self.places.len() - 2);
+        self.object_keys.remove(self.object_keys.len() - 2);
         self
     }
 
     /// Deletes all but the last entries of a stack.
     fn trimmed(mut self, stack: &str, kept: usize) -> Self {
         let folder = history::folder(&key(stack), "cdkd");
-        let entries: Vec<String> = self.places.extract_if(.., |place| place.starts_with(&folder)).collect();
+        let entries: Vec<String> =
+            self.object_keys.extract_if(.., |location| location.starts_with(&folder)).collect();
 
-        self.places.extend(entries.into_iter().rev().take(kept));
-        self.places.push(history::trimmed_marker(&key(stack), "cdkd"));
+        self.object_keys.extend(entries.into_iter().rev().take(kept));
+        self.object_keys.push(history::trimmed_marker(&key(stack), "cdkd"));
         self
     }
 
     fn log(&self) -> Log {
-        Log::from_object_keys(self.places.iter().map(String::as_str), "cdkd")
+        Log::from_object_keys(self.object_keys.iter().map(String::as_str), "cdkd")
     }
 
     fn last_deploy(&self, deployer: Deployer, stacks: &[&str]) -> Result<i64> {
@@ -155,10 +162,10 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
         .deploy(3, None, &["~B"])
         .deploy(4, None, &["~A"]);
     let log = account.log();
-    let undone = |rollback_to: &str, stack: &str, history: &History| {
+    let rolled_back = |rollback_to: &str, stack: &str, history: &History| {
         let (_, point) = log.find(rollback_to).unwrap();
         point
-            .undone(&key(stack), history)
+            .rolled_back(&key(stack), history)
             .map(|entries| entries.iter().map(|entry| entry.at).collect::<Vec<_>>())
     };
     let table: [(_, _, &[i64]); 4] = [
@@ -169,7 +176,7 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
     ];
     for (rollback_to, stack, expected) in table {
         assert_eq!(
-            undone(rollback_to, stack, &log.histories[&key(stack)]).unwrap(),
+            rolled_back(rollback_to, stack, &log.histories[&key(stack)]).unwrap(),
             expected,
             "{rollback_to} {stack}"
         );
@@ -178,8 +185,8 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
         assert_eq!(log.find(unknown).unwrap_err().code(), Code::CannotRollBack);
     }
     let trimmed = History { is_trimmed: true, entries: log.histories[&key("B")].entries[1..].to_vec() };
-    assert!(undone("run-of-2", "B", &trimmed).is_err());
-    assert_eq!(undone("run-of-3~1", "B", &trimmed).unwrap(), [3]);
+    assert!(rolled_back("run-of-2", "B", &trimmed).is_err());
+    assert_eq!(rolled_back("run-of-3~1", "B", &trimmed).unwrap(), [3]);
 }
 
 #[test]
@@ -200,7 +207,7 @@ fn the_last_deploy_may_have_left_no_stack_with_a_history() {
 }
 
 #[test]
-fn the_incomplete_runs_directly_before_the_last_deploy_are_undone_with_it() {
+fn the_incomplete_runs_directly_before_the_last_deploy_are_rolled_back_with_it() {
     let shop = Some("shop");
     let failed = || {
         Account::default().deploy(1, shop, &["+A", "+B", "+C"]).deploy(2, shop, &["~A", "~B"]).incomplete()
@@ -245,7 +252,7 @@ fn an_unchanged_deploy_stays_in_the_log_only_if_it_is_the_first_after_an_incompl
     let log = account.log();
     let obsolete = log.obsolete(|_| true, Timestamp::from_millis(7)).summaries;
     let times: Vec<_> =
-        obsolete.iter().map(|place| &place.split_once("unchanged/").unwrap().1[12..13]).collect();
+        obsolete.iter().map(|location| &location.split_once("unchanged/").unwrap().1[12..13]).collect();
     assert_eq!(times, ["2", "6"]);
 }
 
@@ -334,7 +341,7 @@ fn a_quiet_stack_keeps_only_its_own_runs_in_the_log() {
         .runs
         .iter()
         .rev()
-        .filter(|run| !obsolete.contains(&run.place.as_str()))
+        .filter(|run| !obsolete.contains(&run.object_key.as_str()))
         .map(|run| run.at.as_millis())
         .collect();
     assert_eq!(kept, [1, 2].into_iter().chain(81..=101).collect::<Vec<_>>());
@@ -354,7 +361,7 @@ fn a_caller_with_several_apps_has_to_say_which_is_meant() {
 }
 
 #[test]
-fn undoing_the_last_deploy_never_goes_forward() {
+fn rolling_back_the_last_deploy_never_goes_forward() {
     let shop = Some("shop");
     let mut account = Account::default()
         .deploy(1, shop, &["+A"])
@@ -432,9 +439,10 @@ fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
         let mut record = Record::new(&key("B"));
         let app = Some(AppMembership { name: owner.to_owned(), stage: String::new() });
         record.set_deploy(&Deploy { app, ..Deploy::default() });
-        let undone = scope.undone(&key("B"), &log.histories[&key("B")]).unwrap();
-        let undone: Vec<_> = undone.iter().map(|entry| (entry.clone(), StoredEntry::default())).collect();
-        scope.exclusion(&key("B"), &record, &undone).unwrap_or_default()
+        let rolled_back = scope.rolled_back(&key("B"), &log.histories[&key("B")]).unwrap();
+        let rolled_back: Vec<_> =
+            rolled_back.iter().map(|entry| (entry.clone(), StoredEntry::default())).collect();
+        scope.exclusion(&key("B"), &record, &rolled_back).unwrap_or_default()
     };
     let shop = Some("shop");
     let first = || Account::default().deploy(2, shop, &["+A", "+B"]);
@@ -474,8 +482,13 @@ fn queue(name: &str) -> ResourceState {
     state
 }
 
-/// Returns a stack that had queues with the ids `earlier`, has the queues `now` by their ids, and has these entries to undo.
-fn stack(name: &str, earlier: &[&str], now: &[(&str, &str)], undone: &[Value]) -> (RecordKey, Returning) {
+/// Returns a stack that had queues with the ids `earlier`, has the queues `now` by their ids, and has these entries to roll back.
+fn stack(
+    name: &str,
+    earlier: &[&str],
+    now: &[(&str, &str)],
+    rolled_back: &[Value],
+) -> (RecordKey, Returning) {
     let mut record = Record::new(&key(name));
     for (id, physical) in now {
         record.put_resource(&(*id).into(), queue(physical));
@@ -485,26 +498,30 @@ fn stack(name: &str, earlier: &[&str], now: &[(&str, &str)], undone: &[Value]) -
     let entry = |(at, stored): (i64, &Value)| {
         (entry_key(at, RunKind::Deploy, revision()), serde_json::from_value(stored.clone()).unwrap())
     };
-    let undone = (0..).zip(undone).map(entry).collect();
-    (key(name), Returning { record, revision: Some(Revision { templates, ..Revision::default() }), undone })
+    let rolled_back = (0..).zip(rolled_back).map(entry).collect();
+    (
+        key(name),
+        Returning { record, revision: Some(Revision { templates, ..Revision::default() }), rolled_back },
+    )
 }
 
 fn moved(from: &str, to: &str) -> Value {
-    let place = |text: &str| {
+    let location = |text: &str| {
         let (stack, id) = text.split_once('.').unwrap();
         json!({ "stack": stack, "logicalId": id })
     };
-    json!({ "moves": [{ "from": place(from), "to": place(to) }] })
+    json!({ "moves": [{ "from": location(from), "to": location(to) }] })
 }
 
 fn planned(operation: &str, id: &str) -> Value {
     json!({ "changes": [{ "operation": operation, "logicalId": id, "type": QUEUE }] })
 }
 
-/// Returns the restoration of the stack `A`. The stack `B` has a history.
-fn restoration(stacks: &[(RecordKey, Returning)], given: &Given) -> Result<Restoration> {
+/// Returns the rollback resources of the stack `A`. The stack `B` has a history.
+fn rollback_resources(stacks: &[(RecordKey, Returning)], given: &Given) -> Result<RollbackResources> {
     let log = Account::default().deploy(1, None, &["+B"]).log();
-    let mut all = restorations(&stacks.iter().cloned().collect(), &RollbackPoint::default(), &log, given)?;
+    let mut all =
+        resources_by_stack(&stacks.iter().cloned().collect(), &RollbackPoint::default(), &log, given)?;
     Ok(all.remove(&key("A")).unwrap_or_default())
 }
 
@@ -513,8 +530,8 @@ fn a_resource_of_the_deploy_is_found_wherever_it_has_gone() {
     let identity = identity_of(&queue("first"));
     let entry = |removal: Value| json!({ "found": { "X": identity }, "removed": { &identity: removal } });
     let of = |removals: &[Value]| {
-        let undone: Vec<Value> = removals.iter().cloned().map(entry).collect();
-        restoration(&[stack("A", &["X"], &[("X", "second")], &undone)], &Given::new())
+        let rolled_back: Vec<Value> = removals.iter().cloned().map(entry).collect();
+        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back)], &Given::new())
     };
     let retained = json!({ "retained": queue("first") });
     assert_eq!(
@@ -530,16 +547,22 @@ fn a_resource_of_the_deploy_is_found_wherever_it_has_gone() {
 fn a_resource_that_was_created_again_has_not_come_from_another_stack() {
     let mut arrival = moved("Gone.X", "A.X");
     arrival["found"] = json!({ "X": identity_of(&queue("first")) });
-    let undone = [arrival, planned("delete", "X"), planned("create", "X")];
+    let rolled_back = [arrival, planned("delete", "X"), planned("create", "X")];
 
-    assert!(restoration(&[stack("A", &["X"], &[("X", "second")], &undone)], &Given::new()).is_ok());
-    assert!(restoration(&[stack("A", &["X"], &[("X", "second")], &undone[..1])], &Given::new()).is_err());
+    assert!(
+        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back)], &Given::new()).is_ok()
+    );
+    assert!(
+        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back[..1])], &Given::new())
+            .is_err()
+    );
 }
 
 #[test]
 fn entries_of_20285cab_tell_the_resources_by_their_moves() {
     let resources = |stacks: &[(RecordKey, Returning)]| {
-        restoration(stacks, &Given::new()).map(|restoration| json!(restoration.resources))
+        rollback_resources(stacks, &Given::new())
+            .map(|rollback_resources| json!(rollback_resources.resources))
     };
     let at_home = json!({ "X": identity_of(&queue("q")) });
     let twice = [moved("A.X", "A.Y"), moved("A.Y", "A.Z"), moved("A.Y", "A.Z")];
@@ -556,9 +579,9 @@ fn entries_of_20285cab_tell_the_resources_by_their_moves() {
 
 #[test]
 fn entries_of_20285cab_allow_only_the_deletes_of_what_they_have_created() {
-    let undone = [planned("create", "New"), planned("adopt", "Imported")];
+    let rolled_back = [planned("create", "New"), planned("adopt", "Imported")];
     let now = [("New", "new"), ("Imported", "imported"), ("Unknown", "unknown")];
-    let found = restoration(&[stack("A", &[], &now, &undone)], &Given::new()).unwrap();
+    let found = rollback_resources(&[stack("A", &[], &now, &rolled_back)], &Given::new()).unwrap();
     let deletable: BTreeSet<_> =
         now.iter().filter(|(_, name)| found.may_delete(&queue(name), false)).map(|case| case.0).collect();
     assert_eq!(deletable, ["New"].into());
@@ -567,16 +590,16 @@ fn entries_of_20285cab_allow_only_the_deletes_of_what_they_have_created() {
 #[test]
 fn entries_of_20285cab_do_not_name_what_a_replacement_has_retained() {
     let stacks = [stack("A", &["X"], &[("X", "second")], &[planned("replace", "X")])];
-    let refusal = restoration(&stacks, &Given::new()).unwrap_err();
+    let refusal = rollback_resources(&stacks, &Given::new()).unwrap_err();
     assert!(refusal.hint_text().unwrap().contains("--adopt A:X=ID"), "{refusal}");
     let given = [(key("A"), [("X".into(), queue("first").physical_id().into())].into())].into();
-    assert!(restoration(&stacks, &given).unwrap().retained["X"].is_imported());
+    assert!(rollback_resources(&stacks, &given).unwrap().retained["X"].is_imported());
 }
 
 #[test]
 fn a_run_that_has_only_updated_a_consumer_is_refused_with_that_reason() {
     let mut account = Account::default().deploy(1, None, &["+A", "+B"]);
-    account.places.push(entry_key(2, RunKind::Follow, revision()).place(&key("B"), "cdkd"));
+    account.object_keys.push(entry_key(2, RunKind::Follow, revision()).object_key(&key("B"), "cdkd"));
 
     let error = account.log().find("run-of-2-o-clock~1").unwrap_err();
 

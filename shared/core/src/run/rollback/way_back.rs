@@ -1,4 +1,4 @@
-//! Decides which command undoes a deploy. It follows the rules of a rollback, so that the command is not refused, and does not return
+//! Decides which command rolls back a deploy. It follows the rules of a rollback, so that the command is not refused, and does not return
 //! to what a failed deploy has left half done.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::revision::log::{Log, LoggedRun};
 
-/// How a deploy is undone.
+/// How a deploy is rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "camelCase")]
 pub enum WayBack {

@@ -136,9 +136,9 @@ impl StackSettings<'_> {
         let input = self.input;
 
         config.existing = input.existing.resources_for(stack.names());
-        // In a rollback, the restoration has the resources that the input names.
-        if let Some(restoration) = &config.restoration {
-            config.existing.retain(|address, _| !restoration.retained.contains_key(address));
+        // In a rollback, `rollback_resources` has those that the input names.
+        if let Some(rollback_resources) = &config.rollback_resources {
+            config.existing.retain(|address, _| !rollback_resources.retained.contains_key(address));
         }
 
         // The alarms of another app's stack are as much that app's as the stack is.
@@ -174,5 +174,5 @@ fn take_member(member: &Member, config: &mut StackConfig) {
     config.given_up.clone_from(&member.given_up);
     config.repeated_revision.clone_from(&member.repeated_revision);
     config.expected_revision.clone_from(&member.expected_revision);
-    config.restoration.clone_from(&member.restoration);
+    config.rollback_resources.clone_from(&member.rollback_resources);
 }

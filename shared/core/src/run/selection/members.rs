@@ -9,7 +9,7 @@ use crate::name::RecordKey;
 use crate::revision::Revision;
 use crate::run::documents::deploy_summary::dependencies;
 use crate::run::plan::StackReason;
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::{AppMembership, Record};
 use crate::timestamp::Timestamp;
 use serde_json::{Map, Value};
@@ -33,7 +33,7 @@ pub struct Member {
     /// In a rollback, the values of the parameters.
     pub restored_parameters: Option<Map<String, Value>>,
     /// In a rollback, the resources to which it goes back.
-    pub restoration: Option<Restoration>,
+    pub rollback_resources: Option<RollbackResources>,
     /// The alarms and the expiry of a stack that a rollback brings back.
     pub rollback_triggers: Option<RollbackTriggers>,
     pub expires_at: Option<Timestamp>,
@@ -51,7 +51,7 @@ impl Member {
             repeated_revision: None,
             expected_revision: None,
             restored_parameters: None,
-            restoration: None,
+            rollback_resources: None,
             rollback_triggers: None,
             expires_at: None,
         }

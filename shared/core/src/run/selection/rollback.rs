@@ -8,7 +8,7 @@ use crate::assembly::SelectedStack;
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::run::plan::StackReason;
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::Record;
 
 /// What a rollback needs besides the earlier revisions of its stacks.
@@ -16,8 +16,8 @@ use crate::state::Record;
 pub struct RollbackStacks {
     /// The stacks that did not exist at the rollback point.
     pub newer: Vec<(RecordKey, Record)>,
-    pub restorations: BTreeMap<RecordKey, Restoration>,
-    /// The producers of each stack before the run that is undone. They win over `order` where both would form a circle.
+    pub resources_by_stack: BTreeMap<RecordKey, RollbackResources>,
+    /// The producers of each stack before the run that is rolled back. They win over `order` where both would form a cycle.
     pub earlier_order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     /// The producers of each stack in the run to which the rollback refers.
     pub order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
@@ -40,9 +40,9 @@ impl RunStacks {
         }
         self.add_leaving(account, StackReason::Leaving, newer)?;
 
-        for (key, restoration) in rollback.restorations {
+        for (key, rollback_resources) in rollback.resources_by_stack {
             if let Some(member) = self.members.get_mut(&key) {
-                member.restoration = Some(restoration);
+                member.rollback_resources = Some(rollback_resources);
             }
         }
         Ok(())

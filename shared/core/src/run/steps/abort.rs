@@ -161,7 +161,7 @@ pub fn close_unfinished(
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
-            exports_again |= !export_state::take_back_except(record, begun.withdrawn(path)).is_empty();
+            exports_again |= !export_state::republish_except(record, begun.withdrawn(path)).is_empty();
             if is_as_before && let Some(found) = begun.reads.get(path) {
                 record_imports(record, found, Save::RolledBack);
             }
@@ -271,7 +271,7 @@ mod tests {
             ),
             (
                 &three,
-                plain.clone().place(&crate::TemplateLocation::stack("C")),
+                plain.clone().location(&crate::TemplateLocation::stack("C")),
                 "A:notStarted:JournalWithoutClaims B:notStarted:JournalWithoutClaims C:failed:Attempt(Failed)",
             ),
             (

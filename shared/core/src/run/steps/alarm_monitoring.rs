@@ -1,6 +1,6 @@
 //! `watch` looks at the alarms of a deploy after its stacks are applied and [staged](super::stage), and before any is published. An
 //! alarm also interrupts an apply. The run then restores all of its stacks, producers first, deletes what it has created, consumers first,
-//! and takes its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
+//! and rolls its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     ))
 }
 
-/// Returns the error with which a stack is undone that was applied when the alarm went off.
+/// Returns the error with which a stack is rolled back that was applied when the alarm went off.
 pub fn error_of_stack() -> Error {
     Error::new(Code::AlarmTriggered, "an alarm has gone off, so the stack is rolled back")
 }
@@ -82,13 +82,13 @@ document!(Interrupted, "interrupted.json", execution);
 
 /// The document `undone.json` of a stack that is rolled back, and stays locked while the run may have to roll back others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Undone {
+pub struct RolledBackStack {
     pub execution: String,
     /// The cause with which the stack ends.
     pub error: Value,
 }
 
-document!(Undone, "undone.json", execution);
+document!(RolledBackStack, "undone.json", execution);
 
 /// The document `report.json` of the run `alarm-…`. Scripts wait for that run to learn how the rollback after an alarm has ended. It
 /// changes nothing, and ends as this document says.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType};
-use crate::protocol::rollback::Undo;
+use crate::protocol::rollback::RollbackStep;
 use crate::run::{Document, StackRef, cancellation, document};
 use crate::stack_plan::{Operation, Step};
 use crate::timestamp::Timestamp;
@@ -114,14 +114,14 @@ impl From<&Step> for PlannedStep {
     }
 }
 
-impl From<&Undo> for PlannedStep {
-    fn from(step: &Undo) -> Self {
+impl From<&RollbackStep> for PlannedStep {
+    fn from(step: &RollbackStep) -> Self {
         let (state, operation) = match step {
-            Undo::Delete { state, .. } => (state, Work::Delete),
-            Undo::Restore { before: state, .. }
-            | Undo::Recreate { before: state, .. }
-            | Undo::Return { replacement: state, .. } => (state, Work::Restore),
-            Undo::Note { before, .. } => (before, Work::Note),
+            RollbackStep::Delete { state, .. } => (state, Work::Delete),
+            RollbackStep::Restore { before: state, .. }
+            | RollbackStep::Recreate { before: state, .. }
+            | RollbackStep::Return { replacement: state, .. } => (state, Work::Restore),
+            RollbackStep::Note { before, .. } => (before, Work::Note),
         };
         Self { type_name: state.type_name().to_owned(), operation, physical_id: Some(state.id().to_owned()) }
     }

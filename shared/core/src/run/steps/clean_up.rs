@@ -10,10 +10,10 @@ use super::abort::UnfinishedState;
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
+use crate::references::deleted::DeletedResources;
 use crate::references::export_state;
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::extract::by_export;
-use crate::references::removed::RemovedResources;
 use crate::run::document;
 use crate::stack_plan::{Plan, Step};
 use crate::state::Record;
@@ -31,27 +31,27 @@ document!(HeldExportsWithdrawn, "released.json", execution);
 /// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
 /// stacks of the run count like all others.
 pub fn withdrawal_of_held(key: &RecordKey, held: &[ExportName]) -> StackIntent {
-    withdrawal(key, held, &Why::NotExported, RemovedResources::default())
+    withdrawal(key, held, &Why::NotExported, DeletedResources::default())
 }
 
 /// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
 pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
-    let removed = RemovedResources::from_steps([step], record);
-    withdrawal(key, &step.exports, &Why::Names(step.address.clone()), removed)
+    let deleted = DeletedResources::from_steps([step], record);
+    withdrawal(key, &step.exports, &Why::Names(step.address.clone()), deleted)
 }
 
 /// Returns the resources that other stacks may hold, and that the clean-up of a plan is about to delete. `record` says which updates
 /// have turned out to be replacements.
-pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
+pub fn exposed_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| step.is_exposed)
 }
 
 /// Does the same for all resources that the clean-up deletes.
-pub fn all_deletes(plan: &Plan, record: &Record) -> RemovedResources {
+pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| !step.retains())
 }
 
-fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> RemovedResources {
+fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> DeletedResources {
     let is_waiting = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
             record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
@@ -61,16 +61,16 @@ fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> Remove
     let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_waiting(step));
     let replaced = plan.applies.iter().filter(is_waiting).filter(|step| !plan.spared_leftovers.is_held(step));
     let steps = replaced.chain(deletes);
-    RemovedResources::from_steps(steps.filter(|step| counts(step)), record)
+    DeletedResources::from_steps(steps.filter(|step| counts(step)), record)
 }
 
-fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, removed: RemovedResources) -> StackIntent {
+fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, deleted: DeletedResources) -> StackIntent {
     let lost: Vec<_> = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() }).collect();
     StackIntent {
         key: key.clone(),
         sources: Vec::new(),
         claims: Vec::new(),
-        removed: removed.named_by(&lost),
+        deleted: deleted.named_by(&lost),
         takes: ExportLoss::Some { lost, changed: Vec::new() },
     }
 }
@@ -83,11 +83,11 @@ pub fn withdraw_held(records: &mut StackRecords, held: &[ExportName]) {
 }
 
 /// Restores the withdrawn exports, because the scan has found a consumer or failed.
-pub fn take_back_held(records: &mut StackRecords, held: &[ExportName]) {
+pub fn republish_held(records: &mut StackRecords, held: &[ExportName]) {
     for (_, record) in records.own_mut() {
         let others: Vec<ExportName> =
             by_export(record.withdrawing()).into_keys().filter(|name| !held.contains(name)).collect();
-        export_state::take_back_except(record, &others);
+        export_state::republish_except(record, &others);
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
         let held = ["Held".into()];
         withdraw_held(&mut records, &held);
         assert_eq!(records.record.export_names(), ["Kept"]);
-        take_back_held(&mut records, &held);
+        republish_held(&mut records, &held);
         assert_eq!(records.record.importable().len(), before.importable().len());
         let ExportLoss::Some { lost, .. } = withdrawal_of_held(&key("P"), &held).takes else {
             panic!("not all")

@@ -52,7 +52,7 @@ pub fn warnings(
 
 /// Drops the warnings of a plan about leftovers that are live again. Only a run can tell which id a custom resource's handler returns.
 pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) -> Vec<String> {
-    // A rollback may have undone a step, so only the last one of each resource counts.
+    // A rollback may have reversed a step, so only the last one of each resource counts.
     let last_steps: BTreeMap<&str, &DoneStep> =
         steps.iter().map(|step| (step.logical_id.as_str(), step)).collect();
 

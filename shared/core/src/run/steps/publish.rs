@@ -158,7 +158,7 @@ impl Evaluation {
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
         Ok(Self {
             adopted,
-            is_rollback: bound.inputs.config.restoration.is_some(),
+            is_rollback: bound.inputs.config.rollback_resources.is_some(),
             revision: Some(revision.encode()),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
         })
@@ -262,7 +262,7 @@ pub(crate) fn record_outputs(
         // An export that a failed run has withdrawn returns as a retired one, if the plan keeps what it names.
         let mut lost: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
         lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
-        export_state::take_back_except(record, &lost);
+        export_state::republish_except(record, &lost);
 
         export_state::remember_old_values(record, published, &plan.untraced);
         export_state::publish(record, published, held.iter().chain(plan.retired.keys()));

@@ -99,7 +99,7 @@ impl<'a> AssetStorages<'a> {
         let buckets = files.iter().map(|file| (StorageKind::Bucket, file.destination()));
         let repositories = images.iter().map(|image| (StorageKind::Repository, image.destination()));
         self.check_destinations(buckets.chain(repositories))
-            .map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+            .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
         Ok((redirections, Assets { files, images }))
     }
 
@@ -181,7 +181,7 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
             let hint = "synthesize the app again, and upload all of `cdk.out`";
             Error::new(Code::InvalidAssembly, text)
                 .hint(hint)
-                .place(&TemplateLocation::stack(name.as_str()).at(id))
+                .location(&TemplateLocation::stack(name.as_str()).at(id))
         }));
         for (id, reference) in done.left {
             rewritten.warnings.push(format!(
@@ -283,9 +283,9 @@ mod tests {
         let stacks = assembly.config.stacks();
         let found = stacks.iter().map(|key| {
             let (redirections, assets) = storages.assets_of(key).unwrap();
-            let places: Vec<String> =
+            let locations: Vec<String> =
                 assets.files.iter().map(|file| format!("{}/{}", file.bucket, file.key)).collect();
-            (!redirections.is_empty(), places)
+            (!redirections.is_empty(), locations)
         });
         let expected = [
             (true, vec![format!("{TO}/k.zip")]),

@@ -34,7 +34,7 @@ impl Planned {
         self.plan.applies.iter().any(removes_accepted_items)
     }
 
-    /// Lets the plan leave to other stacks what is theirs, and take back what its own stack has retained.
+    /// Lets the plan leave to other stacks what is theirs, and reuse what its own stack has retained.
     #[must_use]
     pub fn with_facts(mut self, facts: AccountFacts<'_>) -> Self {
         for step in &mut self.plan.applies {
@@ -43,8 +43,8 @@ impl Planned {
             }
         }
 
-        for (address, state) in facts.retained.to_take_back {
-            self.plan.take_back(&address, state);
+        for (address, state) in facts.retained.to_reuse {
+            self.plan.reuse(&address, state);
         }
         for (address, state) in &facts.retained.left_behind {
             self.plan.leave_behind(address, state, facts.retained.unused.get(address));

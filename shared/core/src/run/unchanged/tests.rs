@@ -175,7 +175,8 @@ fn e47_other_accounts_are_told_of_an_output_that_follows_an_unknown_value() {
     producer.clone().with("TopicName", "other").plan(of_producer, &mut planned_stacks);
     let (stack, planned) = middle.plan(of_middle, &mut planned_stacks);
     let mut pending = PendingOutputs::default();
-    pending.add("123456789012", &[view::view(&planned.plan, &stack.around(&planned, &BTreeMap::new()))]);
+    pending
+        .add("123456789012", &[view::view(&planned.plan, &stack.view_context(&planned, &BTreeMap::new()))]);
     let is_pending = |output| pending.has(&"123456789012".parse().unwrap(), stack.key(), output);
     assert_eq!((is_pending("Display"), is_pending("Arn")), (true, false));
 }

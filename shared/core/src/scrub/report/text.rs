@@ -69,17 +69,19 @@ impl Report {
     }
 
     fn add_stacks(&self, out: &mut String, secret: &FoundSecret) {
-        let mut named_places = 0;
+        let mut named_locations = 0;
         for examined in &self.examined {
             let Owner::Stack(key) = &examined.owner else { continue };
             let is_same =
                 |own: &&FoundSecret| own.reference == secret.reference && own.region == secret.region;
             let Some(own) = examined.secrets.iter().find(is_same) else { continue };
 
-            let in_records = own.places.iter().filter(|place| place.object.ends_with("/state.json"));
-            let paths: IndexSet<String> =
-                in_records.filter(|place| !place.path.is_empty()).map(|place| place.path.clone()).collect();
-            named_places += paths.len().min(NAMED);
+            let in_records = own.locations.iter().filter(|location| location.object.ends_with("/state.json"));
+            let paths: IndexSet<String> = in_records
+                .filter(|location| !location.path.is_empty())
+                .map(|location| location.path.clone())
+                .collect();
+            named_locations += paths.len().min(NAMED);
 
             if paths.is_empty() {
                 wrap(out, 4, &format!("in {key}"));
@@ -87,22 +89,22 @@ impl Report {
                 wrap(out, 4, &format!("in {key}, at {}", abridged(&Vec::from_iter(paths), NAMED, ", ")));
             }
         }
-        if secret.places.len() > named_places {
+        if secret.locations.len() > named_locations {
             wrap(
                 out,
                 4,
-                &format!("in {} in all, which `--verbose` lists", several(secret.places.len(), "place")),
+                &format!("in {} in all, which `--verbose` lists", several(secret.locations.len(), "place")),
             );
         }
 
-        let mut first_places = IndexMap::<&str, &SecretLocation>::new();
-        for place in &secret.places {
-            if let Some(remedy) = &place.remedy {
-                first_places.entry(remedy).or_insert(place);
+        let mut first_locations = IndexMap::<&str, &SecretLocation>::new();
+        for location in &secret.locations {
+            if let Some(remedy) = &location.remedy {
+                first_locations.entry(remedy).or_insert(location);
             }
         }
-        for (remedy, place) in first_places {
-            let name = if place.path.is_empty() { &place.object } else { &place.path };
+        for (remedy, location) in first_locations {
+            let name = if location.path.is_empty() { &location.object } else { &location.path };
             wrap(out, 4, &format!("not removed, for example at {name}: {remedy}"));
         }
     }
@@ -164,7 +166,7 @@ fn add_heading(out: &mut String, secret: &FoundSecret) {
 }
 
 fn add_objects(out: &mut String, secret: &FoundSecret) {
-    for SecretLocation { object, path, versions, remedy } in &secret.places {
+    for SecretLocation { object, path, versions, remedy } in &secret.locations {
         let versions = if *versions > 1 { format!(" ({versions} versions)") } else { String::new() };
         wrap(out, 4, &format!("{object}{versions}"));
         if !path.is_empty() {

@@ -4,7 +4,7 @@
 //! to find them there under the same logical ids.
 
 use crate::address::{ResourceAddress, StackPath};
-use crate::provider::single_resource_stack::has_to_remain;
+use crate::provider::single_resource_stack::is_unadoptable;
 use crate::references::unadopted::Address;
 use crate::resource_types::facts;
 use crate::stack_plan::{Operation, Step};
@@ -38,7 +38,7 @@ fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
 /// Whether CloudFormation can import the resource that a step creates, or create a second one beside it.
 fn can_be_released(step: &Step) -> bool {
     // A new resource has no physical id yet.
-    if !has_to_remain(&step.type_name, &"".into(), &step.desired) {
+    if !is_unadoptable(&step.type_name, &"".into(), &step.desired) {
         return true;
     }
 

@@ -13,7 +13,7 @@ use crate::provider::single_resource_stack::is_only_a_note;
 use crate::schema::Handler;
 use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::checks::diagnostics::FixedName;
-use crate::stack_plan::checks::validation::place;
+use crate::stack_plan::checks::validation::location;
 use crate::stack_plan::identity::is_other_type_of;
 use crate::stack_plan::rollback::retained::is_retained_when_it_leaves;
 use crate::stack_plan::{Operation, Plan, Step};
@@ -109,8 +109,9 @@ fn plan_import(
         return Err(not_in_template(plan, address));
     };
 
-    let location = place(&plan.key, address);
-    check_importable(step, account, &plan.key.region, physical_id).map_err(|error| error.place(&location))?;
+    let location = location(&plan.key, address);
+    check_importable(step, account, &plan.key.region, physical_id)
+        .map_err(|error| error.location(&location))?;
 
     if step.provisioner.has_parts() {
         plan.warnings.push(format!(

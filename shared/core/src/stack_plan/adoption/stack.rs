@@ -9,9 +9,9 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey};
 use crate::next_command::NextCommand;
-use crate::provider::single_resource_stack::has_to_remain;
+use crate::provider::single_resource_stack::is_unadoptable;
 use crate::stack_plan::build::is_passed_over;
-use crate::stack_plan::checks::validation::place;
+use crate::stack_plan::checks::validation::location;
 use crate::stack_plan::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::state::Record;
 use crate::template::{Imports, StackTree, ValueSources};
@@ -59,11 +59,11 @@ pub(super) fn turn_into_adoption(step: &mut Step, physical_id: &PhysicalId) {
 }
 
 /// Names the resources that stay in the CloudFormation stack, because `cdkdctl release` could not import them again.
-pub fn warn_of_remaining_resources(plan: &mut Plan, adopted: &AdoptedStack) {
+pub fn warn_of_unadopted_resources(plan: &mut Plan, adopted: &AdoptedStack) {
     let mut left = Vec::new();
     for step in &plan.applies {
         let Some(physical_id) = &step.identifier else { continue };
-        if has_to_remain(&step.type_name, physical_id, &step.desired)
+        if is_unadoptable(&step.type_name, physical_id, &step.desired)
             || adopted.handles.contains(&step.address)
             || adopted.keeps_custom_resource(&step.address, &step.type_name, &step.desired)
         {
@@ -112,7 +112,7 @@ pub fn check_adoption(
     let sources = ValueSources { resources: &PlannedResources::new(record, plan), imports };
     for step in plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
         if let Err(error) = tree.properties(&step.address, sources) {
-            errors.push(error.place(&place(&plan.key, &step.address)));
+            errors.push(error.location(&location(&plan.key, &step.address)));
         }
     }
 
@@ -130,5 +130,5 @@ fn has_false_condition(tree: &StackTree<'_>, address: &ResourceAddress) -> bool 
 }
 
 pub(super) fn cannot_adopt(key: &RecordKey, address: &ResourceAddress, message: String) -> Error {
-    Error::new(Code::CannotAdopt, message).place(&place(key, address))
+    Error::new(Code::CannotAdopt, message).location(&location(key, address))
 }

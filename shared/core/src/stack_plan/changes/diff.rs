@@ -398,7 +398,7 @@ fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Whether somebody has asked to undo what was changed by hand in a property, so that additions go too.
+/// Whether somebody has asked to revert what was changed by hand in a property, so that additions go too.
 pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) -> bool {
     record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
         && state.changed_by_hand().any(|changed| changed == name)

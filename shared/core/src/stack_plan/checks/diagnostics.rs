@@ -1,6 +1,6 @@
 //! Finds in a plan what AWS would refuse in the middle of the deploy.
 
-use super::validation::place;
+use super::validation::location;
 use crate::error::{Code, Error};
 use crate::json;
 use crate::name::{Account, PhysicalId, RecordKey, Region, ResourceType};
@@ -37,7 +37,7 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
             // CloudFormation tolerates more in the types that it has not moved to the registry.
             if is_certain && step.provisioner.validates_strictly() {
                 let error = Error::new(Code::InvalidTemplate, message).hint(hint);
-                findings.errors.push(error.place(&place(&plan.key, &step.address)));
+                findings.errors.push(error.location(&location(&plan.key, &step.address)));
             } else {
                 findings.warnings.push(format!("`{}`: {message}; {hint}", step.address));
             }
@@ -179,6 +179,6 @@ impl FixedName<'_> {
         Error::new(Code::ProvisioningFailed, message)
             .hint(hint)
             .detail("awsCode", "AlreadyExists")
-            .place(&place(key, logical_id))
+            .location(&location(key, logical_id))
     }
 }

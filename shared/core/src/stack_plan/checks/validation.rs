@@ -41,8 +41,8 @@ pub fn check_types(
             continue;
         }
         match schema_of(&resource.type_name) {
-            Ok(_) => drop(supported.insert(resource.type_name.clone(), place(key, logical_id))),
-            Err(error) => errors.push(error.place(&place(key, logical_id))),
+            Ok(_) => drop(supported.insert(resource.type_name.clone(), location(key, logical_id))),
+            Err(error) => errors.push(error.location(&location(key, logical_id))),
         }
     }
     Error::all(errors)?;
@@ -117,16 +117,16 @@ pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     Error::all(errors)
 }
 
-/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. `remains` says that an adoption
+/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. `is_unadopted` says that an adoption
 /// has left the resource in its CloudFormation stack.
-pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, remains: bool) -> Result<()> {
+pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_unadopted: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
 
     // Only CloudFormation acts on resource attributes such as `CreationPolicy`.
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
     let needs_service_api = services::is_only_way(type_name);
-    let stays_in_cloudformation = remains && needs_service_api;
+    let stays_in_cloudformation = is_unadopted && needs_service_api;
 
     if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
         for (property, value) in properties {
@@ -181,7 +181,7 @@ fn cannot_set(type_name: &ResourceType, property: &str, why: &str) -> Error {
     Error::new(Code::UnsupportedResourceType, message).detail("type", type_name).detail("property", property)
 }
 
-pub(crate) fn place(key: &RecordKey, logical_id: &str) -> TemplateLocation {
+pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
     TemplateLocation::stack(key.stack.as_str()).at(logical_id)
 }
 

@@ -81,8 +81,8 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
     let with_template = Comparison { schema, deployed, is_exact: false };
 
     let mut differences = Differences::default();
-    for (place, difference) in with_template.all(&comparable, found) {
-        differences.add_difference_from_template(schema, &place, difference);
+    for (location, difference) in with_template.all(&comparable, found) {
+        differences.add_difference_from_template(schema, &location, difference);
     }
     let Some(earlier) = earlier else { return differences };
 
@@ -90,18 +90,18 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
     let with_earlier_check = Comparison { schema, deployed, is_exact: true };
     let earlier_drift = with_template.all(&comparable, earlier);
     let mut changes = with_earlier_check.all(earlier, &observed(schema, deployed, found));
-    changes.retain(|(place, _)| !differences.overlap(place));
+    changes.retain(|(location, _)| !differences.overlap(location));
 
     let facts = facts(&schema.type_name);
-    for (place, change) in changes {
-        if earlier_drift.iter().any(|(_, drift)| change.undoes(drift)) {
+    for (location, change) in changes {
+        if earlier_drift.iter().any(|(_, drift)| change.reverts(drift)) {
             continue;
         }
 
         // Where AWS fills in values, those of the template were compared above.
-        let is_by_aws = facts.drift.changed_by_aws.contains(&place.top())
-            || facts.drift.filled_by_aws.contains(&place.top());
-        if !is_by_aws && is_set(&comparable, &place.path) {
+        let is_by_aws = facts.drift.changed_by_aws.contains(&location.top())
+            || facts.drift.filled_by_aws.contains(&location.top());
+        if !is_by_aws && is_set(&comparable, &location.path) {
             differences.deployed.push(change);
         } else {
             differences.others.push(change);
@@ -111,8 +111,8 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
 }
 
 impl Difference {
-    /// Whether this change takes back a drift that an earlier check has found.
-    fn undoes(&self, drift: &Self) -> bool {
+    /// Whether this change reverts a drift that an earlier check has found.
+    fn reverts(&self, drift: &Self) -> bool {
         let starts_from_drift = self.property == drift.property && self.before == drift.now;
         let removes_deployed_value = self.now.is_none() && drift.before.is_some();
         starts_from_drift && !removes_deployed_value
@@ -124,11 +124,11 @@ impl Differences {
     fn add_difference_from_template(
         &mut self,
         schema: &TypeSchema,
-        place: &PropertyLocation,
+        location: &PropertyLocation,
         difference: Difference,
     ) {
         let facts = facts(&schema.type_name);
-        let property = place.top();
+        let property = location.top();
 
         let is_added = difference.before.is_none();
         if is_added && facts.drift.filled_by_aws.contains(&property) {
@@ -136,7 +136,7 @@ impl Differences {
         }
 
         // Others add whole items to a list. A change inside an item of the template is drift.
-        let is_added_item = is_added && place.path.len() == 2;
+        let is_added_item = is_added && location.path.len() == 2;
         let is_item_of_others = is_added_item && may_get_unknown_items(schema, property);
         if is_item_of_others || facts.drift.changed_by_aws.contains(&property) {
             self.others.push(difference);
@@ -146,9 +146,9 @@ impl Differences {
     }
 
     /// Whether one of the differences is at a place, inside it or around it.
-    fn overlap(&self, place: &PropertyLocation) -> bool {
+    fn overlap(&self, location: &PropertyLocation) -> bool {
         let mut reported = self.deployed.iter().chain(&self.others).map(|difference| &difference.property);
-        reported.any(|name| name.starts_with(&place.name) || place.name.starts_with(name.as_str()))
+        reported.any(|name| name.starts_with(&location.name) || location.name.starts_with(name.as_str()))
     }
 }
 
@@ -172,27 +172,27 @@ pub fn observed(schema: &TypeSchema, deployed: &Value, found: &Value) -> Value {
 }
 
 /// Returns the places in a property that [`compare`] leaves out because of their secrets, although AWS may return them.
-pub(crate) fn places_with_secrets(schema: &TypeSchema, deployed: &Value, property: &str) -> Vec<String> {
+pub(crate) fn locations_with_secrets(schema: &TypeSchema, deployed: &Value, property: &str) -> Vec<String> {
     let comparable = comparable(schema, &substituted(deployed));
-    let mut places = Vec::new();
-    collect_masks(&PropertyLocation::default().member(property), &comparable[property], &mut places);
-    places.dedup();
-    places
+    let mut locations = Vec::new();
+    collect_masks(&PropertyLocation::default().member(property), &comparable[property], &mut locations);
+    locations.dedup();
+    locations
 }
 
-fn collect_masks(place: &PropertyLocation, value: &Value, places: &mut Vec<String>) {
+fn collect_masks(location: &PropertyLocation, value: &Value, locations: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
             for (name, member) in members {
-                collect_masks(&place.member(name), member, places);
+                collect_masks(&location.member(name), member, locations);
             }
         }
         Value::Array(items) => {
             for item in items {
-                collect_masks(&place.item(key_of(item).as_deref()), item, places);
+                collect_masks(&location.item(key_of(item).as_deref()), item, locations);
             }
         }
-        Value::String(text) if text == MASK => places.push(place.name.clone()),
+        Value::String(text) if text == MASK => locations.push(location.name.clone()),
         _ => {}
     }
 }
@@ -311,62 +311,62 @@ impl Comparison<'_> {
         found
     }
 
-    fn compare(&self, place: &PropertyLocation, before: &Value, now: &Value, found: &mut Found) {
+    fn compare(&self, location: &PropertyLocation, before: &Value, now: &Value, found: &mut Found) {
         let is_hidden = |value: &Value| value == MASK || value == HIDDEN;
         if is_hidden(before) || is_hidden(now) {
             return;
         }
 
-        let name = place.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
-        let is_free = is_user_defined(self.schema, &place.path);
-        let may_be_pattern = place.path.is_empty() || PATTERNS.contains(&place.top());
+        let name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
+        let is_free = is_user_defined(self.schema, &location.path);
+        let may_be_pattern = location.path.is_empty() || PATTERNS.contains(&location.top());
         let has_same_type =
             before.is_string() == now.is_string() && !before.is_object() && !before.is_array();
         if (!may_be_pattern || has_same_type) && is_same_scalar(name, before, now, is_free) {
             return;
         }
 
-        let mut place = place.clone();
+        let mut location = location.clone();
         let is_text =
             (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).drift.adds_to_documents;
-        place.in_document |= is_text || !place.path.is_empty() && is_policy(before);
+        location.in_document |= is_text || !location.path.is_empty() && is_policy(before);
 
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
-            (Value::Object(before), Value::Object(now)) => self.objects(&place, before, now, found),
-            (Value::Array(before), Value::Array(now)) => self.lists(&place, before, now, found),
+            (Value::Object(before), Value::Object(now)) => self.objects(&location, before, now, found),
+            (Value::Array(before), Value::Array(now)) => self.lists(&location, before, now, found),
             // In policies, a value may stand for a list with one item.
             (Value::Array(before), now) if let [one] = before.as_slice() => {
-                self.compare(&place.item(None), one, now, found);
+                self.compare(&location.item(None), one, now, found);
             }
             (before, Value::Array(now)) if let [one] = now.as_slice() => {
-                self.compare(&place.item(None), before, one, found);
+                self.compare(&location.item(None), before, one, found);
             }
             (before, now) if is_nothing(before) && is_nothing(now) => {}
-            (before, now) => self.add(&place, Some(before), Some(now), found),
+            (before, now) => self.add(&location, Some(before), Some(now), found),
         }
     }
 
     fn objects(
         &self,
-        place: &PropertyLocation,
+        location: &PropertyLocation,
         before: &Map<String, Value>,
         now: &Map<String, Value>,
         found: &mut Found,
     ) {
-        if !place.path.is_empty() && is_other_choice(before, now) {
-            return self.report(place, Some(&before.clone().into()), Some(&now.clone().into()), found);
+        if !location.path.is_empty() && is_other_choice(before, now) {
+            return self.report(location, Some(&before.clone().into()), Some(&now.clone().into()), found);
         }
 
         // Only in a complete object does a missing or a further member count as a change.
         let is_complete = self.is_exact
-            || place.in_document
-            || self.schema.shapes.has_free_names(&place.path) == Some(true);
+            || location.in_document
+            || self.schema.shapes.has_free_names(&location.path) == Some(true);
 
         for (name, value) in before {
             match self.member(now, name) {
-                Some(now) => self.compare(&place.member(name), value, now, found),
-                None if is_complete || self.is_gone(place, name, value) => {
-                    self.add(&place.member(name), Some(value), None, found);
+                Some(now) => self.compare(&location.member(name), value, now, found),
+                None if is_complete || self.is_gone(location, name, value) => {
+                    self.add(&location.member(name), Some(value), None, found);
                 }
                 None => {}
             }
@@ -374,7 +374,7 @@ impl Comparison<'_> {
 
         for (name, value) in now.iter().filter(|(name, _)| is_complete && self.member(before, name).is_none())
         {
-            self.add(&place.member(name), None, Some(value), found);
+            self.add(&location.member(name), None, Some(value), found);
         }
     }
 
@@ -390,16 +390,18 @@ impl Comparison<'_> {
     }
 
     /// Whether a property has lost its value, instead of being one that AWS does not return.
-    fn is_gone(&self, place: &PropertyLocation, name: &str, value: &Value) -> bool {
+    fn is_gone(&self, location: &PropertyLocation, name: &str, value: &Value) -> bool {
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
-        place.path.is_empty() && !is_off && facts(&self.schema.type_name).drift.always_returned.contains(name)
+        location.path.is_empty()
+            && !is_off
+            && facts(&self.schema.type_name).drift.always_returned.contains(name)
     }
 
     /// Compares lists without regard to their order.
-    fn lists(&self, place: &PropertyLocation, before: &[Value], now: &[Value], found: &mut Found) {
+    fn lists(&self, location: &PropertyLocation, before: &[Value], now: &[Value], found: &mut Found) {
         let fits = |before: &Value, now: &Value| {
             let mut differences = Vec::new();
-            self.compare(&place.item(None), before, now, &mut differences);
+            self.compare(&location.item(None), before, now, &mut differences);
             differences.is_empty()
         };
 
@@ -424,38 +426,44 @@ impl Comparison<'_> {
                 None if is_only_one => Some(0),
                 None => None,
             };
-            let place = place.item(key.as_deref());
+            let location = location.item(key.as_deref());
             match twin {
-                Some(position) => self.compare(&place, item, left.remove(position), found),
-                None => self.add(&place, Some(item), None, found),
+                Some(position) => self.compare(&location, item, left.remove(position), found),
+                None => self.add(&location, Some(item), None, found),
             }
         }
 
         // The other live items were added.
         for item in left {
-            self.add(&place.item(key_of(item).as_deref()), None, Some(item), found);
+            self.add(&location.item(key_of(item).as_deref()), None, Some(item), found);
         }
     }
 
-    fn add(&self, place: &PropertyLocation, before: Option<&Value>, now: Option<&Value>, found: &mut Found) {
-        let is_own = place.path.last().is_some_and(|name| is_own_tag(name));
+    fn add(
+        &self,
+        location: &PropertyLocation,
+        before: Option<&Value>,
+        now: Option<&Value>,
+        found: &mut Found,
+    ) {
+        let is_own = location.path.last().is_some_and(|name| is_own_tag(name));
         if is_own || [before, now].into_iter().flatten().all(is_nothing) {
             return;
         }
-        self.report(place, before, now, found);
+        self.report(location, before, now, found);
     }
 
     fn report(
         &self,
-        place: &PropertyLocation,
+        location: &PropertyLocation,
         before: Option<&Value>,
         now: Option<&Value>,
         found: &mut Found,
     ) {
         let has_secret = |path: &[String]| is_secret(self.deployed, path);
-        let now = now.map(|now| shown(self.schema, &mut place.path.clone(), now, &has_secret));
-        let difference = Difference { property: place.name.clone(), before: before.cloned(), now };
-        found.push((place.clone(), difference));
+        let now = now.map(|now| shown(self.schema, &mut location.path.clone(), now, &has_secret));
+        let difference = Difference { property: location.name.clone(), before: before.cloned(), now };
+        found.push((location.clone(), difference));
     }
 }
 
@@ -647,7 +655,7 @@ mod tests {
                 json!({"VersioningConfiguration": {"Status": "Suspended"}}),
                 "VersioningConfiguration.Status: \"Enabled\" → \"Suspended\"",
             ),
-            // Somebody has given a role more rights, and removed a retry from a state machine.
+            // Somebody has given a role more permissions, and removed a retry from a state machine.
             (
                 "AWS::IAM::Role",
                 json!({"Policies": [{"PolicyName": "p", "PolicyDocument": {"Statement": [{"Effect": "Allow", "Action": "a:B", "Resource": "*"}]}}]}),
@@ -747,8 +755,8 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_undone_by_hand_is_no_drift() {
-        for (type_name, deployed, changed, undone) in [
+    fn a_change_that_was_reverted_by_hand_is_no_drift() {
+        for (type_name, deployed, changed, rolled_back) in [
             (
                 "AWS::SQS::Queue",
                 json!({"VisibilityTimeout": 30}),
@@ -765,7 +773,7 @@ mod tests {
         ] {
             let schema = lookup(type_name).unwrap();
             let earlier = observed(&schema, &deployed, &changed);
-            assert_eq!(compare(&schema, &deployed, Some(&earlier), &undone), Differences::default());
+            assert_eq!(compare(&schema, &deployed, Some(&earlier), &rolled_back), Differences::default());
         }
     }
 

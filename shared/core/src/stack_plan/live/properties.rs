@@ -224,8 +224,8 @@ impl<'a> LiveModel<'a> {
         live: Option<&Value>,
         differences: &[Difference],
     ) -> LiveValue {
-        let place = path.join(".");
-        let differs_here = differences.iter().any(|difference| difference.property == place);
+        let location = path.join(".");
+        let differs_here = differences.iter().any(|difference| difference.property == location);
 
         match (recorded, live) {
             (Some(Value::Object(recorded)), Some(Value::Object(live))) if !differs_here => {
@@ -245,7 +245,7 @@ impl<'a> LiveModel<'a> {
                 LiveValue::Present(merged.into())
             }
             (_, Some(live)) if self.may_write(path, recorded, live) => LiveValue::Present(live.clone()),
-            (_, None) if differs_here && !self.schema.required.contains(&place) => LiveValue::Absent,
+            (_, None) if differs_here && !self.schema.required.contains(&location) => LiveValue::Absent,
             _ => LiveValue::Withheld,
         }
     }
@@ -318,10 +318,10 @@ fn is_public_condition_key(name: &str) -> bool {
 }
 
 /// Whether a difference is at a place, such as `RunConfig`, or inside of it.
-fn is_within(difference: &Difference, place: &str) -> bool {
+fn is_within(difference: &Difference, location: &str) -> bool {
     difference
         .property
-        .strip_prefix(place)
+        .strip_prefix(location)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 

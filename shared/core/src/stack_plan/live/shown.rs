@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn texts_in_documents_are_hidden_unless_the_document_is_known_to_be_safe() {
-        for (type_name, place, text, is_shown) in [
+        for (type_name, location, text, is_shown) in [
             (
                 "AWS::StepFunctions::StateMachine",
                 "DefinitionString.States.Policy.Headers.x-api-key",
@@ -171,9 +171,9 @@ mod tests {
             ("AWS::Events::Rule", "EventPattern.source.*", "shop", true),
             ("AWS::Lambda::Function", "TracingConfig.Mode", "Active", true),
         ] {
-            let mut path: Vec<String> = place.split('.').map(str::to_owned).collect();
+            let mut path: Vec<String> = location.split('.').map(str::to_owned).collect();
             let told = shown(&lookup(type_name).unwrap(), &mut path, &json!(text), &|_| false);
-            assert_eq!(told, if is_shown { text } else { HIDDEN }, "{place}");
+            assert_eq!(told, if is_shown { text } else { HIDDEN }, "{location}");
         }
     }
 }

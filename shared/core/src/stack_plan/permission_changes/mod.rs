@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-pub use self::permission::{Right, RightChange};
+pub use self::permission::{PermissionChange, WidenedPermission};
 use self::resource::{Models, is_policy};
 pub use self::statements::StatementChange;
 pub(crate) use self::statements::changed_statements;
@@ -27,12 +27,12 @@ use crate::state::Record;
 
 /// Returns each permission that the plan widens.
 ///
-/// [`Around`](super::view::Around) explains the other arguments.
+/// [`ViewContext`](super::view::ViewContext) explains the other arguments.
 pub(crate) fn widened(
     plan: &Plan,
     denying: &BTreeSet<String>,
     at_worst: &BTreeMap<ResourceAddress, Value>,
-) -> Vec<Right> {
+) -> Vec<WidenedPermission> {
     let others = Others::from_plan(plan, denying);
     let of_deleted_holders = managed_policies_of_deleted_holders(plan);
     let predecessors = predecessors_of_new_policies(plan, at_worst);
@@ -55,7 +55,7 @@ pub(crate) fn widened(
         }
 
         for widening in models.widenings(&others) {
-            found.push(widening.right(&step.address));
+            found.push(widening.permission(&step.address));
         }
     }
     found

@@ -6,7 +6,7 @@ use serde_json::Value;
 /// How a resource widens permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum RightChange {
+pub enum PermissionChange {
     /// A statement allows something that it did not, or to somebody else.
     Allow,
     /// A statement no longer denies something.
@@ -33,10 +33,10 @@ pub enum RightChange {
 /// A permission that a plan widens.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Right {
+pub struct WidenedPermission {
     /// The logical id of the resource that widens it.
     pub id: String,
-    pub change: RightChange,
+    pub change: PermissionChange,
     /// The identities to which the policy is attached.
     pub who: Vec<Value>,
     /// The whole statement or rule, or the ARN of a policy or a role.
@@ -58,7 +58,7 @@ pub struct Right {
     pub on_paths: Vec<Value>,
 }
 
-impl Right {
+impl WidenedPermission {
     /// Returns the construct path of the resource, or else its id.
     pub fn name(&self) -> &str {
         self.path.as_deref().unwrap_or(&self.id)

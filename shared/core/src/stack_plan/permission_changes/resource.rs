@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::statements::{denies, in_property, list, properties, uncovered};
-use super::{Others, Right, RightChange};
+use super::{Others, PermissionChange, WidenedPermission};
 use crate::address::ResourceAddress;
 use crate::json::scalar;
 use crate::name::ResourceType;
@@ -57,7 +57,7 @@ impl<'v> Policy<'_, 'v> {
         &self,
         statement: &Value,
         holders: &[Holder<'v>],
-        change: RightChange,
+        change: PermissionChange,
     ) -> Vec<Widening<'v>> {
         let (with_policy, without_policy): (Vec<Holder<'v>>, Vec<Holder<'v>>) =
             holders.iter().partition(|holder| self.holders.contains(holder));
@@ -78,7 +78,7 @@ impl<'v> Policy<'_, 'v> {
 
 /// A permission that a step widens.
 pub(super) struct Widening<'v> {
-    pub change: RightChange,
+    pub change: PermissionChange,
     pub what: Value,
     /// The part of a statement that its holders did not have.
     part: Option<Value>,
@@ -86,24 +86,24 @@ pub(super) struct Widening<'v> {
 }
 
 impl Widening<'_> {
-    fn new(change: RightChange, what: &Value) -> Self {
+    fn new(change: PermissionChange, what: &Value) -> Self {
         Self { change, what: what.clone(), part: None, holders: Vec::new() }
     }
 
-    pub fn right(&self, address: &ResourceAddress) -> Right {
-        let mut right = Right {
+    pub fn permission(&self, address: &ResourceAddress) -> WidenedPermission {
+        let mut permission = WidenedPermission {
             id: address.to_string(),
             change: self.change,
             what: self.what.clone(),
             gained: self.part.clone().filter(|part| *part != self.what),
-            ..Right::default()
+            ..WidenedPermission::default()
         };
 
         for holder in &self.holders {
-            let names = if holder.is_identity { &mut right.who } else { &mut right.on };
+            let names = if holder.is_identity { &mut permission.who } else { &mut permission.on };
             names.push(holder.name.clone());
         }
-        right
+        permission
     }
 }
 
@@ -196,19 +196,20 @@ impl<'v> Models<'v> {
             let new = Policy { statements: in_property(self.after, property), holders: &new_holders };
 
             for allow in new.statements.iter().filter(|statement| !denies(statement)) {
-                found.extend(old.not_covered(allow, &new_holders, RightChange::Allow));
+                found.extend(old.not_covered(allow, &new_holders, PermissionChange::Allow));
             }
 
             for deny in old.statements.iter().filter(|statement| denies(statement)) {
                 let is_passed_on = has_successors
                     && new.statements.iter().any(|statement| is_for_successor(deny, statement));
                 if !protects_nothing && !is_passed_on {
-                    found.extend(new.not_covered(deny, &surviving, RightChange::NoLongerDeny));
+                    found.extend(new.not_covered(deny, &surviving, PermissionChange::NoLongerDeny));
                 }
             }
 
             if new.statements.is_empty() && self.gains_unreadable_policy(property) {
-                found.push(Widening::new(RightChange::Grant, &json!({ property: self.after[property] })));
+                found
+                    .push(Widening::new(PermissionChange::Grant, &json!({ property: self.after[property] })));
             }
         }
         found
@@ -224,7 +225,7 @@ impl<'v> Models<'v> {
 
         for property in ATTACHMENTS {
             for policy in self.added(property) {
-                found.push(Widening::new(RightChange::Attach, policy));
+                found.push(Widening::new(PermissionChange::Attach, policy));
             }
             found.extend(self.detached_denials(property, denying));
         }
@@ -235,7 +236,7 @@ impl<'v> Models<'v> {
         }
 
         for boundary in self.removed("PermissionsBoundary") {
-            found.push(Widening::new(RightChange::Unbind, boundary));
+            found.push(Widening::new(PermissionChange::Unbind, boundary));
         }
         found
     }
@@ -246,7 +247,7 @@ impl<'v> Models<'v> {
         for detached in self.removed(property) {
             let is_known_to_deny = detached.as_str().is_some_and(|id| denying.contains(id));
             if is_known_to_deny || detached.to_string().contains("Deny") {
-                found.push(Widening::new(RightChange::Detach, detached));
+                found.push(Widening::new(PermissionChange::Detach, detached));
             }
         }
         found
@@ -266,7 +267,7 @@ impl<'v> Models<'v> {
                     _ => false,
                 };
                 if !is_new {
-                    found.push(Widening::new(RightChange::UseRole, role));
+                    found.push(Widening::new(PermissionChange::UseRole, role));
                 }
             }
         }
@@ -293,7 +294,7 @@ impl<'v> Models<'v> {
         for name in granting {
             for item in self.added(name) {
                 if item != "Private" {
-                    found.push(Widening::new(RightChange::Grant, &json!({ *name: item })));
+                    found.push(Widening::new(PermissionChange::Grant, &json!({ *name: item })));
                 }
             }
         }
@@ -317,7 +318,7 @@ impl<'v> Models<'v> {
                 permission.insert(name.to_owned(), value.clone());
             }
         }
-        Some(Widening::new(RightChange::Grant, &permission.into()))
+        Some(Widening::new(PermissionChange::Grant, &permission.into()))
     }
 
     /// Finds the settings that open an existing resource to the public.
@@ -340,7 +341,7 @@ impl<'v> Models<'v> {
 
             if will_be_open && !was_open {
                 let name = pointer.rsplit('/').next().unwrap_or(pointer);
-                found.push(Widening::new(RightChange::Grant, &json!({ name: open_value })));
+                found.push(Widening::new(PermissionChange::Grant, &json!({ name: open_value })));
             }
         }
         found
@@ -352,17 +353,17 @@ impl<'v> Models<'v> {
         match facts(self.type_name).plan.grant {
             Some(Grant::Rules) => {
                 let mut found = added_rules(
-                    RightChange::LetIn,
+                    PermissionChange::LetIn,
                     &before["SecurityGroupIngress"],
                     &after["SecurityGroupIngress"],
                 );
-                found.extend(added_rules(RightChange::LetOut, &before[EGRESS], &after[EGRESS]));
+                found.extend(added_rules(PermissionChange::LetOut, &before[EGRESS], &after[EGRESS]));
                 found
             }
-            Some(Grant::Ingress) => added_rules(RightChange::LetIn, before, after),
-            Some(Grant::Egress) => added_rules(RightChange::LetOut, before, after),
+            Some(Grant::Ingress) => added_rules(PermissionChange::LetIn, before, after),
+            Some(Grant::Egress) => added_rules(PermissionChange::LetOut, before, after),
             Some(Grant::Statement(statement)) if !strictly_equal(before, after) => {
-                vec![Widening::new(RightChange::Allow, &statement(after))]
+                vec![Widening::new(PermissionChange::Allow, &statement(after))]
             }
             _ => Vec::new(),
         }
@@ -393,7 +394,7 @@ fn is_for_successor(old: &Value, new: &Value) -> bool {
 }
 
 /// Returns the new rules of a security group. Another description does not make a rule new.
-fn added_rules<'v>(change: RightChange, before: &Value, after: &Value) -> Vec<Widening<'v>> {
+fn added_rules<'v>(change: PermissionChange, before: &Value, after: &Value) -> Vec<Widening<'v>> {
     let old_rules: Vec<Value> = list(before).into_iter().map(without_description).collect();
 
     let mut found = Vec::new();

@@ -187,12 +187,12 @@ proptest! {
     #[test]
     fn a_policy_shows_each_permission_that_somebody_gains((before, old) in any_policy(), (after, new) in any_policy()) {
         let models = Models { type_name: &"AWS::IAM::Policy".into(), before: &before, after: &after };
-        let shown: Vec<Right> = models.widened_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|widening| widening.right(&"P".into())).collect();
+        let shown: Vec<WidenedPermission> = models.widened_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|widening| widening.permission(&"P".into())).collect();
         prop_assert_eq!(shown.is_empty(), new.is_subset(&old));
         for triple in new.difference(&old) {
-            let names_it = |right: &Right| {
-                let statement = right.new_part();
-                let lists = [&json!(right.who), &statement["Action"], &statement["Resource"]];
+            let names_it = |permission: &WidenedPermission| {
+                let statement = permission.new_part();
+                let lists = [&json!(permission.who), &statement["Action"], &statement["Resource"]];
                 lists.iter().zip(triple).all(|(all, name)| list(all).contains(&&json!(name)))
             };
             prop_assert!(shown.iter().any(names_it), "{:?} {:?}", triple, shown);

@@ -17,7 +17,7 @@ use crate::provider::{Subject, choose, schema_of};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
-use crate::stack_plan::checks::validation::{check_missing_stack, place};
+use crate::stack_plan::checks::validation::{check_missing_stack, location};
 use crate::stack_plan::{Operation, Phase, Plan, Step, dependencies_first, is_wanted_in, nested, weights};
 use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
@@ -91,7 +91,7 @@ pub(crate) fn deletes_but(
         retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
     };
 
-    // If the dependencies on record form a circle, fewer of them count. If they still do, the stack is deleted in the reverse order of
+    // If the dependencies on record form a cycle, fewer of them count. If they still do, the stack is deleted in the reverse order of
     // the record.
     let mut needs = nested::before_delete(record, &gone, true);
     if dependencies_first(&needs).is_err() {
@@ -121,7 +121,7 @@ pub(crate) fn deletes_but(
         let properties = &Value::Null;
         schema_of(type_name)
             .and_then(|_| check_missing_stack(key, address, state, operation, properties))
-            .map_err(|error| error.place(&place(key, address)))?;
+            .map_err(|error| error.location(&location(key, address)))?;
         let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
 
         let dependents = needs.iter().filter(|(_, list)| list.contains(id));

@@ -18,8 +18,8 @@ use crate::resource_types::is_stateless;
 use crate::safeguard::Safeguard;
 use crate::schema::is_custom;
 use crate::stack_plan::identity;
-use crate::stack_plan::ownership::Remnant;
-use crate::stack_plan::rollback::resources::{Restoration, identity_of};
+use crate::stack_plan::ownership::Taint;
+use crate::stack_plan::rollback::resources::{RollbackResources, identity_of};
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::{Record, ResourceState};
@@ -62,9 +62,9 @@ impl SparedLeftovers {
         spared
     }
 
-    /// Spares the leftovers that are older than what a rollback undoes, and the deletes that wait for them.
-    pub fn for_rollback(deletes: &[Step], restoration: &Restoration) -> Self {
-        let older = with_waiting(deletes, |_, state| restoration.is_older_leftover(state));
+    /// Spares the leftovers that are older than what a rollback reverses, and the deletes that wait for them.
+    pub fn for_rollback(deletes: &[Step], rollback_resources: &RollbackResources) -> Self {
+        let older = with_waiting(deletes, |_, state| rollback_resources.is_older_leftover(state));
         let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
         Self { postponed: steps.map(key_of).collect(), ..Self::default() }
     }
@@ -78,7 +78,7 @@ impl SparedLeftovers {
         let deletes = &plan.deletes;
 
         // A companion that empties a bucket shares the consent for that bucket.
-        let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_remnant(step);
+        let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_tainted(step);
         let lacks_consent = |step: &Step, state: &ResourceState| {
             if step.operation != Operation::Delete || !needs_consent(state) {
                 return false;
@@ -179,7 +179,7 @@ impl Plan {
     pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
         let is_postponed = |step: &&Step| spared.postponed.contains(&key_of(step));
 
-        // A step may take such a resource into use again, and an undo has to know that the run has not created it.
+        // A step may take such a resource into use again, and a rollback has to know that the run has not created it.
         let mut revivable = Vec::new();
         for step in self.deletes.iter().filter(is_postponed).filter(|step| self.may_revive(step)) {
             revivable.push(Step { operation: Operation::Note, needs: Vec::new(), ..step.clone() });
@@ -199,9 +199,9 @@ impl Plan {
 
     /// Whether a delete is that of what a failed create has left, and a create of the plan may need its name. No deploy has put such a
     /// resource to use, and the create cannot succeed while it exists.
-    fn needs_name_of_remnant(&self, delete: &Step) -> bool {
+    fn needs_name_of_tainted(&self, delete: &Step) -> bool {
         let Some(left) = &delete.before else { return false };
-        if delete.id == delete.address || Remnant::from_state(left).is_none() || is_custom(left.type_name()) {
+        if delete.id == delete.address || Taint::from_state(left).is_none() || is_custom(left.type_name()) {
             return false;
         }
 
@@ -300,7 +300,7 @@ pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &Resour
     let release = format!("to leave it in AWS, run {}", release_command(key, state));
 
     // The delete for a failed create would probably hit what the corrected one has made.
-    if is_custom(state.type_name()) && Remnant::from_state(state).is_some() {
+    if is_custom(state.type_name()) && Taint::from_state(state).is_some() {
         return release;
     }
     format!("{release}; to try its delete again, deploy with `--allow-data-loss {}.{address}`", key.stack)

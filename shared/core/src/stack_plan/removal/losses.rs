@@ -5,7 +5,7 @@ use crate::resource_types::{self, OnDelete, companion, holds_data, holds_data_of
 use crate::schema;
 use crate::stack_plan::changes::rotation::overwrites_secret;
 use crate::stack_plan::identity::names;
-use crate::stack_plan::ownership::Remnant;
+use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::{Operation, Phase, Step};
 use crate::state::{Record, ResourceState};
 
@@ -68,7 +68,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
 
     // The app has never written to a resource that a failed create has left.
     let is_pending_delete = step.id != step.address;
-    if is_pending_delete && Remnant::from_state(state).is_some() {
+    if is_pending_delete && Taint::from_state(state).is_some() {
         return false;
     }
 
@@ -122,7 +122,7 @@ pub fn deletes_data(state: &ResourceState) -> bool {
 /// Whether a step may destroy the data that a move has just kept. `record` is the one from which the step was planned.
 ///
 /// Either the template is from before the move, or a custom resource has stayed behind whose handler may empty the resource.
-pub(crate) fn undoes_move(step: &Step, record: &Record) -> bool {
+pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     let Some(state) = step.before.as_ref() else {
         return false;
     };

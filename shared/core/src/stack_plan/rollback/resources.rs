@@ -12,7 +12,7 @@ use crate::provider::{Subject, choose};
 use crate::resource_types::{facts, holds_data, holds_data_of_app, snapshot};
 use crate::revision::log::RollbackPoint;
 use crate::schema;
-use crate::stack_plan::ownership::Remnant;
+use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::removal::companions;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::stack_plan::{Operation, Phase, Step};
@@ -66,17 +66,17 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
 /// What one stack of a rollback goes back to, besides its revision.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Restoration {
+pub struct RollbackResources {
     #[serde(rename = "moment")]
     pub point: RollbackPoint,
     pub resources: ResourceIdentities,
     /// By id, the resources of the earlier deploy that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
     pub retained: BTreeMap<ResourceAddress, ResourceState>,
-    /// The names of the runs that the rollback undoes.
-    #[serde(skip_serializing_if = "is_default")]
-    pub undone_runs: BTreeSet<String>,
-    /// The identities of the resources without an origin on record that an undone run has created.
+    /// The names of the runs that the rollback reverses.
+    #[serde(rename = "undoneRuns", skip_serializing_if = "is_default")]
+    pub rolled_back_runs: BTreeSet<String>,
+    /// The identities of the resources without an origin on record that a rolled-back run has created.
     #[serde(skip_serializing_if = "is_default")]
     pub created: BTreeSet<String>,
     /// Whether resources of the rollback may have to move between its stacks.
@@ -132,7 +132,7 @@ impl<'e> Earlier<'e> {
     }
 }
 
-impl Restoration {
+impl RollbackResources {
     /// Whether a resource is the one that a logical id had in the earlier deploy.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.resources.get(address).is_some_and(|identity| *identity == identity_of(state))
@@ -150,7 +150,7 @@ impl Restoration {
             return None;
         }
         let is_it = |(_, state): &(&ResourceAddress, &ResourceState)| {
-            self.has(address, state) && Remnant::from_state(state).is_none()
+            self.has(address, state) && Taint::from_state(state).is_none()
         };
         if let Some((place, state)) = record.pending_resources().find(is_it) {
             return Some(Earlier::Pending(place, state));
@@ -165,7 +165,7 @@ impl Restoration {
         let type_name = state.type_name();
         if type_name == NESTED
             || snapshot(type_name).is_some()
-            || is_pending && Remnant::from_state(state).is_some()
+            || is_pending && Taint::from_state(state).is_some()
         {
             return true;
         }
@@ -174,7 +174,7 @@ impl Restoration {
             return !holds_data(type_name);
         }
         match state.origin() {
-            Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.undone_runs.contains(run),
+            Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.rolled_back_runs.contains(run),
             Some(Origin::Import { .. }) => false,
             None => self.created.contains(&identity_of(state)) || is_pending && !holds_data(type_name),
         }
@@ -210,7 +210,7 @@ impl Restoration {
         warnings
     }
 
-    /// Returns a warning for each resource with data that an undone run has added, and that its policy leaves in AWS.
+    /// Returns a warning for each resource with data that a rolled-back run has added, and that its policy leaves in AWS.
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
         let stays = |step: &&Step| step.removes() && step.retains() && !step.may_replace && !step.lets_go();
         let warning = |step: &Step| {
@@ -269,7 +269,7 @@ impl Restoration {
     }
 }
 
-/// Takes the deletes of the resources that return out of a plan. Their steps stay, because a failed rollback undoes the return by them.
+/// Takes the deletes of the resources that return out of a plan. Their steps stay, because a failed rollback reverses the return by them.
 pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
     for step in deletes.iter_mut().filter(|step| step.id != step.address) {
         let returns = |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;
@@ -311,8 +311,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_is_deleted_only_if_an_undone_run_has_created_it() {
-        let restoration = Restoration { undone_runs: ["undone".to_owned()].into(), ..Restoration::default() };
+    fn data_is_deleted_only_if_a_rolled_back_run_has_created_it() {
+        let rollback_resources = RollbackResources {
+            rolled_back_runs: ["undone".to_owned()].into(),
+            ..RollbackResources::default()
+        };
 
         for (type_name, run, is_deleted) in [
             ("AWS::DynamoDB::Table", "undone", true),
@@ -323,7 +326,11 @@ mod tests {
             state.set_origin(Some(Origin::Create { run: run.to_owned(), mark: None }));
 
             for is_pending in [false, true] {
-                assert_eq!(restoration.may_delete(&state, is_pending), is_deleted, "{type_name} of {run}");
+                assert_eq!(
+                    rollback_resources.may_delete(&state, is_pending),
+                    is_deleted,
+                    "{type_name} of {run}"
+                );
             }
         }
     }

@@ -1,5 +1,5 @@
 //! A resource that a stack has retained keeps its name in AWS. If that is a fixed one, no later deploy could create the resource
-//! again, so such a deploy takes it back. The same holds for an attachment, such as the policy of a topic.
+//! again, so such a deploy reuses it. The same holds for an attachment, such as the policy of a topic.
 //!
 //! A resource with a generated name is created anew instead. If it holds data, that counts as a loss.
 
@@ -21,14 +21,14 @@ use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::text::quoted;
 
-/// The resources that a plan takes back, by their ids.
+/// The resources that a plan reuses, by their ids.
 pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
 
 /// The resources that a stack has retained, that still exist, and that concern its plan.
 #[derive(Default)]
 pub struct RetainedInAws {
     /// These have the names that the plan needs.
-    pub to_take_back: RetainedResources,
+    pub to_reuse: RetainedResources,
     /// These have the data of logical ids for which the plan creates empty resources.
     pub left_behind: RetainedResources,
     /// A failed deploy has created these, so they are still on record and empty.
@@ -36,9 +36,9 @@ pub struct RetainedInAws {
 }
 
 impl RetainedInAws {
-    /// Whether a logical id or a resource is already among those to take back.
+    /// Whether a logical id or a resource is already among those to reuse.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        self.to_take_back.iter().any(|(id, taken)| id == address || taken.has_same_id(state))
+        self.to_reuse.iter().any(|(id, taken)| id == address || taken.has_same_id(state))
     }
 }
 
@@ -173,8 +173,8 @@ impl Plan {
         ));
     }
 
-    /// Lets the step with an id take a resource back, instead of creating one.
-    pub(crate) fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
+    /// Lets the step with an id reuse a resource, instead of creating one.
+    pub(crate) fn reuse(&mut self, address: &ResourceAddress, state: ResourceState) {
         let is_uncertain = self.has_unknown_name(address);
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
 
@@ -187,7 +187,7 @@ impl Plan {
         } else {
             step.restores = Some(state.id().to_owned());
         }
-        self.taken_back.insert(address.to_owned(), state);
+        self.reused.insert(address.to_owned(), state);
     }
 }
 

@@ -207,7 +207,7 @@ fn p32_the_plan_says_what_may_be_replaced() {
     let risky = plan(table("other", "a"));
     let ids: Vec<_> = risky.steps().filter(|step| step.may_replace).map(|step| step.id.as_str()).collect();
     assert_eq!(ids, ["Table", "Named"]);
-    let text = crate::render::plan::text(&[view::view(&risky, &view::Around::default())]);
+    let text = crate::render::plan::text(&[view::view(&risky, &view::ViewContext::default())]);
     assert!(text.contains("may be replaced, data would be lost"), "{text}");
     assert!(plan(table("id", "b")).steps().all(|step| !step.may_replace));
 
@@ -219,7 +219,7 @@ fn p32_the_plan_says_what_may_be_replaced() {
     assert!(
         guarded.steps().all(|step| !step.removes() && !crate::stack_plan::removal::losses::loses_data(step))
     );
-    let views = [view::view(&guarded, &view::Around::default())];
+    let views = [view::view(&guarded, &view::ViewContext::default())];
     assert_eq!(view::approval::reason(&views, crate::input::options::Approval::Destructive), None);
     let document = json!(views).to_string();
     assert!(document.contains("refusesReplacement") && !document.contains("losesData"), "{document}");

@@ -1,4 +1,4 @@
-//! Which retained resources a plan takes back.
+//! Which retained resources a plan reuses.
 
 use serde_json::{Value, json};
 
@@ -8,8 +8,8 @@ use crate::stack_plan::identity::physical_resources;
 use crate::stack_plan::rollback::retained::{Retained, RetainedResources, retained_under};
 use crate::state::Origin;
 
-/// Returns what a new resource with the properties `wanted` takes back of one that was retained under another logical id.
-fn taken_back(type_name: &str, retained: &Value, wanted: &Value) -> RetainedResources {
+/// Returns what a new resource with the properties `wanted` reuses of one that was retained under another logical id.
+fn reused(type_name: &str, retained: &Value, wanted: &Value) -> RetainedResources {
     let resource = json!({ "Type": type_name, "Properties": wanted, "DeletionPolicy": "Retain" });
     let case = Case::new(json!({ "Resources": { "New": resource } }));
     let plan = case.plan().unwrap();
@@ -31,18 +31,18 @@ fn a_name_counts_within_its_parent_whatever_the_identifier_is() {
         ("AWS::Lambda::Alias", alias, "FunctionName"),
         ("AWS::Events::Rule", rule, "EventBusName"),
     ] {
-        assert!(taken_back(type_name, &properties, &properties).contains_key("New"), "{type_name}");
+        assert!(reused(type_name, &properties, &properties).contains_key("New"), "{type_name}");
 
         let mut other = properties.clone();
         other[naming] = json!("other");
-        assert!(taken_back(type_name, &properties, &other).is_empty(), "{type_name}");
+        assert!(reused(type_name, &properties, &other).is_empty(), "{type_name}");
     }
 }
 
 #[test]
 fn a_resource_without_a_name_is_created_anew() {
     for type_name in ["AWS::SecretsManager::Secret", "AWS::SQS::Queue"] {
-        assert!(taken_back(type_name, &json!({}), &json!({})).is_empty(), "{type_name}");
+        assert!(reused(type_name, &json!({}), &json!({})).is_empty(), "{type_name}");
     }
 }
 
@@ -50,10 +50,10 @@ fn a_resource_without_a_name_is_created_anew() {
 fn a_policy_returns_only_for_the_roles_that_it_gets_again() {
     let policy = |roles: &[&str]| json!({ "PolicyName": "grants", "PolicyDocument": {}, "Roles": roles });
 
-    let found = taken_back("AWS::IAM::Policy", &policy(&["a", "b"]), &policy(&["b", "c"]));
+    let found = reused("AWS::IAM::Policy", &policy(&["a", "b"]), &policy(&["b", "c"]));
     let parts: Vec<PhysicalId> =
         physical_resources(&"New".into(), &found["New"]).into_iter().map(|part| part.identifier).collect();
     assert_eq!(parts, ["grants|b"]);
 
-    assert!(taken_back("AWS::IAM::Policy", &policy(&["a"]), &policy(&["c"])).is_empty());
+    assert!(reused("AWS::IAM::Policy", &policy(&["a"]), &policy(&["c"])).is_empty());
 }

@@ -129,11 +129,11 @@ fn p36_one_of_several_versions_is_pinned_unless_its_id_has_a_hash() {
 
 #[test]
 fn p33_a_version_follows_its_function_while_it_changes_stacks() {
-    let place = |stack: &str| -> ResourceLocation {
+    let location = |stack: &str| -> ResourceLocation {
         serde_json::from_value(json!({"stack": stack, "logicalId": HANDWRITTEN})).unwrap()
     };
     let case = published(HANDWRITTEN, &function("1", "new"));
-    let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&place("Former"), &place("Web"));
+    let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&location("Former"), &location("Web"));
     assert_eq!(outcome(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN), "replace");
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::provenance::fingerprint;
 use crate::name::{ExportName, ResourceType};
+use crate::references::deleted::DeletedResources;
 use crate::references::exports::References;
 use crate::references::origins;
-use crate::references::removed::RemovedResources;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Record, ResourceState};
@@ -67,7 +67,7 @@ fn deletes(step: &Step) -> bool {
     step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
 }
 
-impl RemovedResources {
+impl DeletedResources {
     /// Collects the resources that the steps of a plan for this record are certain to delete.
     pub fn from_deletes<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         Self::from_steps(steps.into_iter().filter(|step| deletes(step)), record)
@@ -81,23 +81,23 @@ impl RemovedResources {
     /// Collects the resources that steps have found, as if these deleted them.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         let mut ids = BTreeSet::new();
-        let mut removed = Vec::new();
+        let mut deleted = Vec::new();
         for step in steps {
             let Some(state) = &step.before else { continue };
             // If an earlier resource still has to be deleted, its state may belong to a newer one by now.
             if record.view(&step.address).is_some_and(|current| !state.is_replaced_by(current)) {
                 ids.insert(step.address.clone());
             }
-            removed.push((&step.address, fingerprint(state), state));
+            deleted.push((&step.address, fingerprint(state), state));
         }
         // What another resource state stands for too is handed over to it, and stays.
-        let types: BTreeSet<&ResourceType> = removed.iter().map(|(.., state)| state.type_name()).collect();
+        let types: BTreeSet<&ResourceType> = deleted.iter().map(|(.., state)| state.type_name()).collect();
         let staying = record
             .resource_states()
             .filter(|(id, state)| !ids.contains(*id) && types.contains(state.type_name()));
         let staying: BTreeSet<String> = staying.map(|(_, state)| fingerprint(state)).collect();
-        removed.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
-        Self::new(record, ids, &removed)
+        deleted.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
+        Self::new(record, ids, &deleted)
     }
 
     /// Collects all resources of a record.

@@ -94,7 +94,7 @@ impl Tracer<'_> {
                 let Some(state) = self.record.view(id) else { return };
                 provenance.resources.insert(fingerprint(state), Vec::new());
 
-                // The recursion ends, because resources do not depend on each other in a circle.
+                // The recursion ends, because resources do not depend on each other in a cycle.
                 let (used, _) = self.watch(None, |known| self.tree.properties(id, known));
                 for (source, given) in used.iter().filter(|(_, given)| repeats_input(state, value, given)) {
                     self.add(source, given, provenance);

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::references::removed::RemovedResources;
+use crate::references::deleted::DeletedResources;
 use crate::resource_types::facts;
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::Record;
@@ -51,8 +51,8 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
     if exports.is_empty() || step.retains() {
         return Ok(());
     }
-    let removed = RemovedResources::from_steps([step], record);
-    let Some(export) = exports.iter().find(|export| removed.found_in(export.value).next().is_some()) else {
+    let deleted = DeletedResources::from_steps([step], record);
+    let Some(export) = exports.iter().find(|export| deleted.found_in(export.value).next().is_some()) else {
         return Ok(());
     };
     let message = format!(

@@ -16,7 +16,7 @@ pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
         Approval::Never => None,
         Approval::AnyChange => about("it changes", stacks(plans, |plan| plan.changes)),
         Approval::Broadening => {
-            about("it widens permissions in", stacks(plans, |plan| !plan.rights.is_empty()))
+            about("it widens permissions in", stacks(plans, |plan| !plan.permissions.is_empty()))
                 .or_else(|| change_of_owner(plans))
         }
         Approval::Destructive => about("it may remove or replace", resources(plans, ResourceView::removes))

@@ -45,7 +45,7 @@ pub struct Exported {
 
 /// What is shown beside the steps of a plan.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Around {
+pub struct ViewContext {
     pub account: Option<String>,
     /// The settings of the stack that change.
     pub settings: Vec<Difference>,
@@ -106,22 +106,23 @@ impl Published {
 }
 
 /// Creates the view of a plan.
-pub fn view(plan: &Plan, around: &Around) -> StackView {
+pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
     let steps = plan
         .steps()
-        .filter(|step| !is_implied_by_move(step, plan, around) && !is_cancelled_delete(step, plan));
+        .filter(|step| !is_implied_by_move(step, plan, context) && !is_cancelled_delete(step, plan));
 
     let outputs: Vec<OutputView> =
-        around.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
-    let exports = around.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
-    let exports: Vec<ExportView> = exports.map(|exported| export(exported, around)).collect();
+        context.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
+    let exports =
+        context.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
+    let exports: Vec<ExportView> = exports.map(|exported| export(exported, context)).collect();
 
     // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
-    let rights = permission_changes::widened(plan, &around.denying, &around.at_worst);
+    let permissions = permission_changes::widened(plan, &context.denying, &context.at_worst);
     let changes = plan.steps().any(|step| step.operation != Operation::Check)
-        || !rights.is_empty()
-        || !around.settings.is_empty()
-        || !around.moves.is_empty()
+        || !permissions.is_empty()
+        || !context.settings.is_empty()
+        || !context.moves.is_empty()
         || !outputs.is_empty()
         || !exports.is_empty();
 
@@ -129,44 +130,44 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         stack: plan.key.stack.as_str().to_owned(),
         region: plan.key.region.as_str().to_owned(),
         changes,
-        resources: steps.map(|step| resource(step, around)).collect(),
+        resources: steps.map(|step| resource(step, context)).collect(),
         unchanged: plan.unchanged_in_place(),
         outputs,
         exports,
-        assets: around.assets,
+        assets: context.assets,
         reused_assets: None,
         warnings: plan.warnings.clone(),
-        rights,
-        moves: around.moves.clone(),
-        offered_moves: around.offered.clone(),
-        ambiguous_moves: around.ambiguous.clone(),
-        settings: around.settings.clone(),
-        expiry: around.expiry.clone(),
+        permissions,
+        moves: context.moves.clone(),
+        offered_moves: context.offered.clone(),
+        ambiguous_moves: context.ambiguous.clone(),
+        settings: context.settings.clone(),
+        expiry: context.expiry.clone(),
         identifiers: Vec::new(),
-        account: around.account.clone(),
-        unnamed_stage: around.unnamed_stage.clone(),
-        follows: around.follows,
-        readers: around.readers.clone(),
-        dependents: around.dependents.clone(),
-        needs_saved_plan: around.needs_saved_plan,
+        account: context.account.clone(),
+        unnamed_stage: context.unnamed_stage.clone(),
+        follows: context.follows,
+        readers: context.readers.clone(),
+        dependents: context.dependents.clone(),
+        needs_saved_plan: context.needs_saved_plan,
         plaintexts: Plaintexts::default(),
     };
 
     secrets::mask_view(&mut view, plan);
-    names::add(&mut view, around);
+    names::add(&mut view, context);
     view
 }
 
 /// Whether a step only records a move that the view shows anyway.
-fn is_implied_by_move(step: &Step, plan: &Plan, around: &Around) -> bool {
-    if around.moves.is_empty() {
+fn is_implied_by_move(step: &Step, plan: &Plan, context: &ViewContext) -> bool {
+    if context.moves.is_empty() {
         return false;
     }
     if step.lets_go() {
         return true;
     }
 
-    let keeps_policies = around.policies.get(&step.address).is_none_or(Vec::is_empty);
+    let keeps_policies = context.policies.get(&step.address).is_none_or(Vec::is_empty);
     step.operation == Operation::Note && plan.moved_resources.contains(&step.id) && keeps_policies
 }
 
@@ -178,7 +179,7 @@ fn is_cancelled_delete(step: &Step, plan: &Plan) -> bool {
     plan.applies.iter().any(|other| other.restores == step.identifier)
 }
 
-fn export(exported: &Exported, around: &Around) -> ExportView {
+fn export(exported: &Exported, context: &ViewContext) -> ExportView {
     let published = &exported.published;
     let change = match (&published.before, &published.after) {
         (None, _) => ExportChange::Add,
@@ -190,11 +191,11 @@ fn export(exported: &Exported, around: &Around) -> ExportView {
         change,
         because: exported.names.clone(),
         consumers: exported.consumers.clone(),
-        importers: around.importers.get(&published.name).cloned().unwrap_or_default(),
+        importers: context.importers.get(&published.name).cloned().unwrap_or_default(),
     }
 }
 
-fn resource(step: &Step, around: &Around) -> ResourceView {
+fn resource(step: &Step, context: &ViewContext) -> ResourceView {
     let nothing = Value::Object(Map::new());
     let before = step.before.as_ref().map_or(&nothing, ResourceState::properties);
     let (properties, statements) = match step.operation {
@@ -215,9 +216,9 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
     let may_replace = step.may_replace && !step.refuses_replacement;
     // By default a replacement deletes the old resource, so the policy is shown.
     let policy = if is_replaced || may_replace { step.policy } else { None };
-    let policies = if step.phase == Phase::Apply { around.policies.get(&step.address) } else { None };
+    let policies = if step.phase == Phase::Apply { context.policies.get(&step.address) } else { None };
     let nested = step.address.stack();
-    let hotfixes = around.hotfixes.get(&step.id).cloned().unwrap_or_default();
+    let hotfixes = context.hotfixes.get(&step.id).cloned().unwrap_or_default();
 
     ResourceView {
         id: step.address.to_string(),
@@ -227,13 +228,13 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         identifier: step.identifier.clone().map(String::from),
         because: is_replaced.then(|| step.why.clone()),
         may_replace,
-        uncertain_inputs: around.uncertain_inputs.get(&step.id).cloned(),
+        uncertain_inputs: context.uncertain_inputs.get(&step.id).cloned(),
         refuses_replacement: step.refuses_replacement,
         policy,
         loses_data: loses_data(step),
         gives_up_store: gives_up_store(step),
         returns: step.restores.clone().map(String::from),
-        is_created_empty: around.goes_back
+        is_created_empty: context.goes_back
             && matches!(step.operation, Operation::Create | Operation::Replace)
             && step.restores.is_none()
             && holds_data(&step.type_name),

@@ -18,7 +18,7 @@ pub(crate) mod stack_view;
 pub(crate) mod values;
 
 pub(crate) use assets::count_reused_assets;
-pub use build::{Around, Exported, Published, view};
+pub use build::{Exported, Published, ViewContext, view};
 pub use differences::{Difference, differences};
 pub(crate) use handler_values::HandlerValues;
 pub(crate) use identifiers::Identifiers;
@@ -29,11 +29,11 @@ pub(crate) use secrets::mask_restored_secrets;
 pub use secrets::{Plaintexts, mask_secrets};
 pub(crate) use secrets::{mask_steps, mask_values};
 pub use stack_view::{
-    AmbiguousMove, ExportChange, ExportView, MoveView, NamedIdentifier, OutputView, Place, Reader,
+    AmbiguousMove, ExportChange, ExportView, MoveEnd, MoveView, NamedIdentifier, OutputView, Reader,
     ReaderEffect, ResourceView, StackView, UncertainInputs,
 };
 
-pub use super::permission_changes::{Right, RightChange, StatementChange};
+pub use super::permission_changes::{PermissionChange, StatementChange, WidenedPermission};
 
 /// How a warning begins that says why a deploy would be refused.
 pub const REFUSED: &str = "a deploy would be refused: ";

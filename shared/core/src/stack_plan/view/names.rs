@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::build::Around;
+use super::build::ViewContext;
 use super::secrets;
 use super::stack_view::StackView;
 use crate::address::ResourceAddress;
@@ -83,8 +83,8 @@ pub(super) fn name_for_people<'n>(
 }
 
 /// Adds the construct paths of a stack to its view.
-pub(super) fn add(view: &mut StackView, around: &Around) {
-    let Around { paths, known, .. } = around;
+pub(super) fn add(view: &mut StackView, context: &ViewContext) {
+    let ViewContext { paths, known, .. } = context;
     for resource in &mut view.resources {
         resource.path = paths.get(resource.id.as_str()).cloned();
         for name in resource.uncertain_inputs.iter_mut().flat_map(|inputs| &mut inputs.names) {
@@ -94,14 +94,14 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
             }
         }
     }
-    for right in &mut view.rights {
-        right.path = paths.get(right.id.as_str()).cloned();
-        right.who_paths = known.paths_of_holders(&right.who);
-        right.on_paths = known.paths_of_holders(&right.on);
-        let mut gained = right.new_part().clone();
+    for permission in &mut view.permissions {
+        permission.path = paths.get(permission.id.as_str()).cloned();
+        permission.who_paths = known.paths_of_holders(&permission.who);
+        permission.on_paths = known.paths_of_holders(&permission.on);
+        let mut gained = permission.new_part().clone();
         each_text(vec![&mut gained], &|text| known.named(text));
-        if gained != right.what {
-            right.gained = Some(gained);
+        if gained != permission.what {
+            permission.gained = Some(gained);
         }
     }
     for output in view.published_mut() {
@@ -170,7 +170,7 @@ pub(super) fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::render::plan::right;
+    use crate::render::plan::permission;
     use crate::stack_plan::view::from_json;
 
     #[test]
@@ -184,27 +184,30 @@ mod tests {
 
     #[test]
     fn a_grant_on_a_new_import_names_the_construct() {
-        let around = |id: &str, path: &str| Around {
+        let context = |id: &str, path: &str| ViewContext {
             paths: BTreeMap::from([(id.into(), path.into())]),
             known: KnownResources(BTreeMap::from([("api-role-1".to_owned(), Some(path.to_owned()))])).into(),
-            ..Around::default()
+            ..ViewContext::default()
         };
         let export = "Data:ExportsOutputFnGetAttFiles8E6940B8Arn0B2E8F1C";
         let mut data: StackView = from_json(&json!({
             "stack": "Data", "region": "eu-west-1",
             "exports": [{ "name": export, "after": "(known after `Files8E6940B8.Arn`)" }],
         }));
-        add(&mut data, &around("Files8E6940B8", "Dev/Data/Files"));
+        add(&mut data, &context("Files8E6940B8", "Dev/Data/Files"));
         let imported =
             format!("({})/*", later_value(&RecordKey::parse("Data", "eu-west-1").unwrap(), export));
         let what = json!({ "Action": "s3:*", "Resource": imported });
         let mut api: StackView = from_json(
             &json!({ "rights": [{ "id": "Policy", "change": "allow", "who": ["api-role-1"], "what": what }] }),
         );
-        add(&mut api, &around("Role1ABCC5F0", "Dev/Api/Role"));
+        add(&mut api, &context("Role1ABCC5F0", "Dev/Api/Role"));
         let mut views = [data, api];
         name_imports(&mut views);
         assert_eq!(views[0].exports[0].output.holds.as_deref(), Some("the ARN of Dev/Data/Files"));
-        assert_eq!(right::in_words(&views[1].rights[0]), "+ Dev/Api/Role may s3:* on Dev/Data/Files.Arn/*");
+        assert_eq!(
+            permission::in_words(&views[1].permissions[0]),
+            "+ Dev/Api/Role may s3:* on Dev/Data/Files.Arn/*"
+        );
     }
 }

@@ -12,7 +12,7 @@ use super::differences::Difference;
 use super::hotfixes::Overwrite;
 use super::secrets::Plaintexts;
 use crate::stack_plan::Operation;
-use crate::stack_plan::permission_changes::{Right, StatementChange};
+use crate::stack_plan::permission_changes::{StatementChange, WidenedPermission};
 use crate::state::ResourceLocation;
 use crate::state::field::{Field, or_default, present};
 use crate::template::DeletionPolicy;
@@ -37,7 +37,8 @@ pub struct StackView {
     pub reused_assets: Option<usize>,
     pub warnings: Vec<String>,
     /// The permissions that the plan widens.
-    pub rights: Vec<Right>,
+    #[serde(rename = "rights")]
+    pub permissions: Vec<WidenedPermission>,
     /// The moves into and out of the stack.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveView>,
@@ -206,7 +207,7 @@ pub enum ExportChange {
 /// One end of a move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Place {
+pub struct MoveEnd {
     pub stack: String,
     pub logical_id: String,
     /// The construct path.
@@ -218,8 +219,8 @@ pub struct Place {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct MoveView {
-    pub from: Place,
-    pub to: Place,
+    pub from: MoveEnd,
+    pub to: MoveEnd,
     #[serde(rename = "type")]
     pub type_name: String,
     pub physical_id: String,
@@ -231,8 +232,8 @@ pub struct MoveView {
 pub struct AmbiguousMove {
     #[serde(rename = "type")]
     pub type_name: String,
-    pub from: Vec<Place>,
-    pub to: Vec<Place>,
+    pub from: Vec<MoveEnd>,
+    pub to: Vec<MoveEnd>,
 }
 
 /// A stack outside of the run that reads an output of this one with `Fn::GetStackOutput`.
@@ -322,10 +323,12 @@ impl StackView {
             values.extend(&mut output.before);
             values.extend(&mut output.after);
         }
-        for right in &mut self.rights {
-            values.push(&mut right.what);
-            values.extend(&mut right.gained);
-            for holders in [&mut right.who, &mut right.who_paths, &mut right.on, &mut right.on_paths] {
+        for permission in &mut self.permissions {
+            values.push(&mut permission.what);
+            values.extend(&mut permission.gained);
+            for holders in
+                [&mut permission.who, &mut permission.who_paths, &mut permission.on, &mut permission.on_paths]
+            {
                 values.extend(holders);
             }
         }
@@ -377,14 +380,14 @@ impl ResourceView {
     }
 }
 
-impl Place {
+impl MoveEnd {
     /// Returns the construct path, or else the stack and the logical id.
     pub(crate) fn name(&self) -> String {
         self.path.clone().unwrap_or_else(|| format!("{}.{}", self.stack, self.logical_id))
     }
 }
 
-impl From<&ResourceLocation> for Place {
+impl From<&ResourceLocation> for MoveEnd {
     fn from(location: &ResourceLocation) -> Self {
         Self {
             stack: location.stack.as_str().to_owned(),
@@ -398,8 +401,8 @@ impl AmbiguousMove {
     pub fn new(type_name: &str, from: &[ResourceLocation], to: &[ResourceLocation]) -> Self {
         Self {
             type_name: type_name.to_owned(),
-            from: from.iter().map(Place::from).collect(),
-            to: to.iter().map(Place::from).collect(),
+            from: from.iter().map(MoveEnd::from).collect(),
+            to: to.iter().map(MoveEnd::from).collect(),
         }
     }
 }

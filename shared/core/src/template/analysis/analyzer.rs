@@ -105,7 +105,7 @@ impl<'t> Analyzer<'t> {
             if key.starts_with("Fn::") {
                 let error = if intrinsic::find(key).is_some() {
                     let message = format!("`{key}` must be the only key of its object");
-                    Error::new(Code::InvalidIntrinsic, message).place(&at.place())
+                    Error::new(Code::InvalidIntrinsic, message).location(&at.location())
                 } else {
                     intrinsic::unsupported(key, &at)
                 };
@@ -128,7 +128,7 @@ impl<'t> Analyzer<'t> {
     pub(crate) fn visit_string(&mut self, text: &str, at: &Path<'_>) {
         let Some(service) = dynamic_reference::begins(text) else { return };
         if matches!(self.context, Context::Value | Context::ExportName) {
-            self.errors.extend(reference::check(text).err().map(|error| error.place(&at.place())));
+            self.errors.extend(reference::check(text).err().map(|error| error.location(&at.location())));
             return;
         }
         let head = format!("{}{service}:", dynamic_reference::HEAD);
@@ -137,7 +137,7 @@ impl<'t> Analyzer<'t> {
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint("use dynamic references only in properties of resources and in outputs")
                 .detail("fragment", head)
-                .place(&at.place()),
+                .location(&at.location()),
         );
     }
 
@@ -157,7 +157,7 @@ impl<'t> Analyzer<'t> {
                     Error::new(Code::InvalidIntrinsic, message)
                         .hint("write the value itself; pseudo parameters such as `AWS::Region` are allowed")
                         .detail("fragment", fragment)
-                        .place(&at.place()),
+                        .location(&at.location()),
                 );
             }
         } else if !PseudoParameters::NAMES.contains(&name) {
@@ -228,7 +228,7 @@ impl<'t> Analyzer<'t> {
                 does_not_exist(logical_id, resource.condition.as_deref(), at)
             }
         };
-        self.errors.push(error.detail("fragment", fragment).place(&at.place()));
+        self.errors.push(error.detail("fragment", fragment).location(&at.location()));
     }
 
     /// Returns whether a condition is true, or `None` if it is not decided.
@@ -250,13 +250,14 @@ pub(crate) fn unknown_name(template: &Template, name: &str, at: &Path<'_>) -> Er
         .map(LogicalId::as_str)
         .chain(template.parameters.keys().map(String::as_str));
     Error::new(Code::UnresolvedReference, message)
-        .place(&at.place())
+        .location(&at.location())
         .suggest(name, known.chain(PseudoParameters::NAMES))
 }
 
 pub(crate) fn unknown_condition(template: &Template, name: &str, at: &Path<'_>) -> Error {
     let message = format!("the template has no condition `{name}`");
-    let error = Error::new(Code::UnresolvedReference, message).detail("fragment", name).place(&at.place());
+    let error =
+        Error::new(Code::UnresolvedReference, message).detail("fragment", name).location(&at.location());
     error.suggest(name, template.conditions.keys().map(String::as_str))
 }
 
@@ -273,5 +274,5 @@ pub(crate) fn does_not_exist(logical_id: &str, condition: Option<&str>, at: &Pat
     };
     Error::new(Code::UnresolvedReference, message)
         .hint("put the reference into an `Fn::If` on the same condition")
-        .place(&at.place())
+        .location(&at.location())
 }

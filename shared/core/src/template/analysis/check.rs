@@ -60,12 +60,12 @@ pub fn check(
         errors.extend(check_resource(logical_id, resource, &scope, &mut graph));
     }
     errors.extend(check_outputs(&scope, &root));
-    errors.extend(graph.circle_error(template));
+    errors.extend(graph.cycle_error(template));
     Error::all(errors)
 }
 
 fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
-    let place = root.down("Transform");
+    let location = root.down("Transform");
     template
         .transform
         .iter()
@@ -76,19 +76,19 @@ fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", name.as_str())
-                .place(&place)
+                .location(&location)
         })
         .collect()
 }
 
 /// Refuses a resource that has the name of a parameter, because a `Ref` would mean either of them.
 fn check_names(template: &Template, root: &TemplateLocation) -> Vec<Error> {
-    let place = root.down("Resources");
+    let location = root.down("Resources");
     let both = template.resources.keys().filter(|name| template.parameters.contains_key(name.as_str()));
     both.map(|name| {
         Error::new(Code::InvalidTemplate, format!("a resource and a parameter are both called `{name}`"))
             .hint("rename one of them")
-            .place(&place.down(name.as_str()))
+            .location(&location.down(name.as_str()))
     })
     .collect()
 }
@@ -98,18 +98,18 @@ fn check_references_in_parameters<'b>(
     bound: &'b BoundParameters,
     root: &TemplateLocation,
 ) -> impl Iterator<Item = Error> + use<'b> {
-    let place = root.down("Parameters");
+    let location = root.down("Parameters");
     bound.values.iter().filter_map(move |(name, value)| {
         let wrong = value.secrets().into_iter().filter_map(|secret| reference::check(&secret.token).err());
-        Error::all(wrong.collect()).err().map(|error| error.place(&place.down(name.as_str())))
+        Error::all(wrong.collect()).err().map(|error| error.location(&location.down(name.as_str())))
     })
 }
 
 /// Refuses dynamic references in mappings. Nothing else can be wrong there, because the parser lets only
 /// constants pass.
 fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
-    let place = root.down("Mappings");
-    let here = Path::Root(&place);
+    let location = root.down("Mappings");
+    let here = Path::Root(&location);
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ReadArgument);
     for (name, mapping) in &scope.template.mappings {
         let here = here.key(name);
@@ -127,11 +127,11 @@ fn check_resource<'t>(
     graph: &mut Graph<'t>,
 ) -> Vec<Error> {
     let template = scope.template;
-    let place = TemplateLocation {
+    let location = TemplateLocation {
         path: vec!["Resources".into(), logical_id.into()],
-        ..template.properties_place(logical_id)
+        ..template.properties_location(logical_id)
     };
-    let here = Path::Root(&place);
+    let here = Path::Root(&location);
     let exists = holds(resource.condition.as_deref(), scope.conditions);
 
     let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
@@ -151,7 +151,7 @@ fn check_resource<'t>(
                 format!("`{property}` needs the transform `{name}`, which the template does not declare");
             Error::new(Code::InvalidTemplate, message)
                 .hint(format!("add it to the stack with `Stack.of(this).addTransform('{name}')`"))
-                .place(&here.key("Properties").key(property).place())
+                .location(&here.key("Properties").key(property).location())
         }));
     }
 
@@ -192,15 +192,15 @@ fn unsupported_policies<'r>(
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", part.as_str())
-                .place(&here.key(attribute).key(part).place())
+                .location(&here.key(attribute).key(part).location())
         })
     })
 }
 
 fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
     let template = scope.template;
-    let place = root.down("Outputs");
-    let outputs = Path::Root(&place);
+    let location = root.down("Outputs");
+    let outputs = Path::Root(&location);
     let mut errors = Vec::new();
     for (name, output) in &template.outputs {
         let here = outputs.key(name);
@@ -225,7 +225,7 @@ fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
             found.append(&mut analyzer.errors);
         }
         if found.is_empty() {
-            found.extend(evaluate_output(name, output, scope, &place.down(name.as_str())).err());
+            found.extend(evaluate_output(name, output, scope, &location.down(name.as_str())).err());
         }
         errors.append(&mut found);
     }
@@ -409,7 +409,7 @@ mod tests {
     /// Checks a template, and returns the code, the path and the message of its error.
     fn refused(document: Value) -> Option<(String, String, String)> {
         let error = Stack::new(document).check().err()?;
-        let path = error.where_().map(|place| place.path.join(".")).unwrap_or_default();
+        let path = error.where_().map(|location| location.path.join(".")).unwrap_or_default();
         Some((error.code().name().to_owned(), path, error.message().to_owned()))
     }
 

@@ -16,7 +16,7 @@ use crate::template::{Resource, Template, holds};
 /// are not taken (requirement T2), and on those in its `DependsOn` whose condition is true (requirement T13).
 ///
 /// # Errors
-/// Returns [`Code::CircularDependency`], which names the circle. Names that the template does not have are
+/// Returns [`Code::CircularDependency`], which names the cycle. Names that the template does not have are
 /// skipped, because [`crate::template::check()`] refuses them.
 pub fn dependencies(
     template: &Template,
@@ -24,12 +24,12 @@ pub fn dependencies(
 ) -> Result<IndexMap<LogicalId, Vec<LogicalId>>> {
     let mut graph = Graph::default();
     for (logical_id, resource) in template.active_resources(conditions) {
-        let place = template.properties_place(logical_id);
+        let location = template.properties_location(logical_id);
         let mut analyzer = Analyzer::new(template, conditions, Context::Value);
-        analyze_properties(&mut analyzer, resource, &Path::Root(&place));
+        analyze_properties(&mut analyzer, resource, &Path::Root(&location));
         graph.add(template, conditions, logical_id, &analyzer.references);
     }
-    if let Some(error) = graph.circle_error(template) {
+    if let Some(error) = graph.cycle_error(template) {
         return Err(error);
     }
     let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name.clone());
@@ -76,22 +76,21 @@ impl<'t> Graph<'t> {
     }
 
     /// Returns an error that names a circular dependency, if there is one.
-    pub(crate) fn circle_error(&self, template: &'t Template) -> Option<Error> {
+    pub(crate) fn cycle_error(&self, template: &'t Template) -> Option<Error> {
         let logical_ids: Vec<&LogicalId> = template.resources.keys().collect();
         let by_position: Vec<Vec<usize>> =
             logical_ids.iter().map(|id| self.edges.get(id).cloned().unwrap_or_default()).collect();
         let Cycle(positions) = topological_order(&by_position).err()?;
 
-        let circle: Vec<&str> =
-            positions.into_iter().map(|position| logical_ids[position].as_str()).collect();
-        let place = TemplateLocation::stack(template.stack.as_str());
-        let place = circle.first().map_or(place.clone(), |first| place.at(*first));
-        let message = format!("resources depend on each other in a cycle: {}", circle.join(" → "));
+        let cycle: Vec<&str> = positions.into_iter().map(|position| logical_ids[position].as_str()).collect();
+        let location = TemplateLocation::stack(template.stack.as_str());
+        let location = cycle.first().map_or(location.clone(), |first| location.at(*first));
+        let message = format!("resources depend on each other in a cycle: {}", cycle.join(" → "));
         Some(
             Error::new(Code::CircularDependency, message)
                 .hint("remove one of the references to break the cycle")
-                .detail("circle", circle)
-                .place(&place),
+                .detail("circle", cycle)
+                .location(&location),
         )
     }
 }

@@ -138,20 +138,20 @@ impl Reads {
 
     /// Adds the reads of another template.
     pub fn extend(&mut self, other: Self) {
-        for (name, places) in other.exports {
-            self.exports.entry(name).or_default().extend(places);
+        for (name, locations) in other.exports {
+            self.exports.entry(name).or_default().extend(locations);
         }
-        for (read, places) in other.outputs {
-            self.outputs.entry(read).or_default().extend(places);
+        for (read, locations) in other.outputs {
+            self.outputs.entry(read).or_default().extend(locations);
         }
     }
 
-    fn add(&mut self, target: ReadTarget, place: TemplateLocation) {
-        let places = match target {
+    fn add(&mut self, target: ReadTarget, location: TemplateLocation) {
+        let locations = match target {
             ReadTarget::Export(name) => self.exports.entry(name).or_default(),
             ReadTarget::Output(read) => self.outputs.entry(read).or_default(),
         };
-        places.push(place);
+        locations.push(location);
     }
 }
 
@@ -177,7 +177,7 @@ pub fn reads(
     let mut errors = Vec::new();
     for call in cross_stack_calls(template, conditions) {
         if let Some(target) = call.target(&scope, &mut errors) {
-            found.add(target, call.place);
+            found.add(target, call.location);
         }
     }
     Error::all(errors)?;
@@ -191,9 +191,9 @@ pub(super) fn cross_stack_calls<'t>(
 ) -> Vec<CrossStackCall<'t>> {
     let mut calls = Vec::new();
     for (logical_id, resource) in template.active_resources(conditions) {
-        let place = template.properties_place(logical_id);
+        let location = template.properties_location(logical_id);
         let mut analyzer = Analyzer::new(template, conditions, Context::Value);
-        analyze_properties(&mut analyzer, resource, &Path::Root(&place));
+        analyze_properties(&mut analyzer, resource, &Path::Root(&location));
         calls.append(&mut analyzer.cross_stack_calls);
     }
     let root = TemplateLocation::stack(template.stack.as_str()).down("Outputs");
@@ -211,7 +211,7 @@ pub(super) fn cross_stack_calls<'t>(
 pub(crate) struct CrossStackCall<'t> {
     function: &'static Function,
     argument: &'t Value,
-    place: TemplateLocation,
+    location: TemplateLocation,
 }
 
 /// What a [`CrossStackCall`] reads.
@@ -222,7 +222,7 @@ pub(crate) enum ReadTarget {
 
 impl<'t> CrossStackCall<'t> {
     pub fn new(function: &'static Function, argument: &'t Value, at: &Path<'_>) -> Self {
-        Self { function, argument, place: at.place() }
+        Self { function, argument, location: at.location() }
     }
 
     /// Evaluates the arguments and adds their errors to `errors`.
@@ -232,7 +232,7 @@ impl<'t> CrossStackCall<'t> {
 
     /// Evaluates the arguments. If they are wrong, this adds the errors to `errors` and returns `None`.
     pub fn target(&self, scope: &Scope<'_>, errors: &mut Vec<Error>) -> Option<ReadTarget> {
-        let at = Path::Root(&self.place);
+        let at = Path::Root(&self.location);
         if self.function.name == import_value::FUNCTION.name {
             let name = import_value::export_name(self.argument, scope, &at);
             name.map(|name| ReadTarget::Export(name.into())).map_err(|error| errors.push(error)).ok()
@@ -288,8 +288,8 @@ mod tests {
         reads(&stack.template, &stack.bound, &stack.conditions, &stack.pseudo)
     }
 
-    fn paths(places: &[TemplateLocation]) -> Vec<String> {
-        places.iter().map(|place| place.path.join(".")).collect()
+    fn paths(locations: &[TemplateLocation]) -> Vec<String> {
+        locations.iter().map(|location| location.path.join(".")).collect()
     }
 
     #[test]
@@ -336,9 +336,11 @@ mod tests {
         );
         assert_eq!(found.exports["Vpc"][0].logical_id.as_deref(), Some("A"));
         // Without `Region` and in upper case, the region of the stack is the same region (requirements A15, G2).
-        let [(output, places)] = found.outputs.iter().collect::<Vec<_>>()[..] else { panic!("one output") };
+        let [(output, locations)] = found.outputs.iter().collect::<Vec<_>>()[..] else {
+            panic!("one output")
+        };
         assert_eq!(output.to_string(), "output `Vpcdev` of Net (eu-west-1)");
-        assert_eq!(places.len(), 2);
+        assert_eq!(locations.len(), 2);
         // Imports do not create dependencies between resources of the stack.
         let needs = crate::template::dependencies(&stack.template, &stack.conditions).unwrap();
         assert_eq!(needs["A"], ["B"]);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{remove_if_empty, take_metadata};
 use crate::json;
 
-/// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is undone.
+/// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is rolled back.
 pub const SECRET: &str = "CdkdProbes";
 /// How many resources a template may have (AWS CloudFormation User Guide, "Quotas").
 pub(crate) const MOST_RESOURCES: usize = 500;
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_outputs_of_an_earlier_unfinished_adoption_are_taken_back() {
+    fn the_outputs_of_an_earlier_unfinished_adoption_are_rolled_back() {
         let template = json!({
             "Metadata": { SET_ASIDE: { "Own": r#"{"Value":"x"}"# } },
             "Outputs": { "CdkdProbe0123": { "Value": { "Fn::GetAtt": ["C", "Key"] } } },

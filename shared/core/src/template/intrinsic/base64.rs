@@ -43,7 +43,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         )
         .hint("pass the secret's ARN instead, and let the script or program read the secret when it runs")
         .detail("fragment", FUNCTION.name)
-        .place(&at.place())),
+        .location(&at.location())),
     }
 }
 

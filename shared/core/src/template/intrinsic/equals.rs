@@ -33,7 +33,7 @@ fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<
                 let message = format!("a condition must be known before the deploy; this value is {reason}");
                 Err(Error::new(Code::UnresolvedReference, message)
                     .hint("compare a literal or a parameter instead")
-                    .place(&at.place()))
+                    .location(&at.location()))
             }
         }
     };

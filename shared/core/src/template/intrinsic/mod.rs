@@ -121,7 +121,7 @@ impl Function {
     pub(super) fn error(&self, problem: &str, at: &Path<'_>) -> Error {
         Error::new(Code::InvalidIntrinsic, format!("`{}` {problem}", self.name))
             .detail("fragment", self.name)
-            .place(&at.place())
+            .location(&at.location())
     }
 
     /// Returns the arguments if there are exactly `N`.
@@ -135,7 +135,7 @@ impl Function {
 
 /// Adds the place and the name of the innermost function to an error that lacks them.
 pub(super) fn add_location(error: Error, name: &str, at: &Path<'_>) -> Error {
-    let error = error.place(&at.place());
+    let error = error.location(&at.location());
     if error.details().contains_key("fragment") { error } else { error.detail("fragment", name) }
 }
 
@@ -144,7 +144,7 @@ pub(super) fn only_in_conditions(name: &str, at: &Path<'_>) -> Error {
     Error::new(Code::InvalidIntrinsic, format!("`{name}` can be used only in the section `Conditions`"))
         .hint("declare a condition with this function, and use the name of the condition in an `Fn::If`")
         .detail("fragment", name)
-        .place(&at.place())
+        .location(&at.location())
 }
 
 /// Returns the error for an expression in the section `Conditions` that is not a condition.
@@ -154,7 +154,7 @@ pub(super) fn not_a_condition(expression: &Value, at: &Path<'_>) -> Error {
         Some(Call { name, .. }) => Error::new(Code::InvalidIntrinsic, format!("`{name}` is not a condition"))
             .hint("compare its value with `Fn::Equals`")
             .detail("fragment", name)
-            .place(&at.place()),
+            .location(&at.location()),
         None => Error::new(
             Code::InvalidIntrinsic,
             format!(
@@ -162,7 +162,7 @@ pub(super) fn not_a_condition(expression: &Value, at: &Path<'_>) -> Error {
                 kind(expression)
             ),
         )
-        .place(&at.place()),
+        .location(&at.location()),
     }
 }
 
@@ -190,7 +190,7 @@ pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
                 "use a loop as an entry of `Resources`, `Outputs` or `Conditions`, or as a key in properties",
             )
             .detail("fragment", name)
-            .place(&at.place());
+            .location(&at.location());
     }
     let error = if UNSUPPORTED.contains(&name) {
         Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this version of cdkd"))
@@ -200,7 +200,7 @@ pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
             .hint("correct the name; if a macro defines this function, deploy the stack with CloudFormation")
             .suggest(name, FUNCTIONS.iter().map(|function| function.name))
     };
-    error.detail("fragment", name).place(&at.place())
+    error.detail("fragment", name).location(&at.location())
 }
 
 #[cfg(test)]

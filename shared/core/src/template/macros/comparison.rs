@@ -1,4 +1,4 @@
-//! Finds out whether a macro has computed something from a stand-in. Such a result would be wrong for the real value.
+//! Finds out whether a macro has computed something from a placeholder. Such a result would be wrong for the real value.
 
 use std::sync::LazyLock;
 
@@ -14,17 +14,17 @@ impl Expansion {
         self.comparable(first) != self.comparable(second)
     }
 
-    /// Refuses a `result` that changes when the macros get the other stand-ins of the [counterpart](Self::counterpart).
+    /// Refuses a `result` that changes when the macros get the other placeholders of the [counterpart](Self::counterpart).
     ///
     /// A macro may also write something new each time, such as a timestamp. `repeated` comes from a second run with the first
-    /// stand-ins, and the places in which it differs from `result` are ignored.
+    /// placeholders, and the places in which it differs from `result` are ignored.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`].
     pub fn check_independence(&self, result: &[u8], repeated: &[u8], of_counterpart: &[u8]) -> Result<()> {
         let [result, repeated, of_counterpart] =
             [result, repeated, of_counterpart].map(|template| self.comparable(template));
-        let Some(path) = dependent_place(&result, &repeated, &of_counterpart) else { return Ok(()) };
+        let Some(path) = dependent_location(&result, &repeated, &of_counterpart) else { return Ok(()) };
         let mut hidden: Vec<String> =
             self.unknown_parameters.iter().map(|name| format!("`{name}`")).collect();
         hidden.push("a dynamic reference or a non-ASCII character".to_owned());
@@ -35,7 +35,7 @@ impl Expansion {
             hidden.join(", ")
         );
         Err(Error::new(Code::UnsupportedIntrinsic, message)
-            .place(&TemplateLocation::stack(self.stack.as_str()))
+            .location(&TemplateLocation::stack(self.stack.as_str()))
             .hint("give the macro a literal ASCII value, or deploy this stack with CloudFormation"))
     }
 
@@ -54,7 +54,7 @@ impl Expansion {
 }
 
 /// Returns the path of a value that is the same in `result` and `repeated`, and different in `other`.
-pub(super) fn dependent_place(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
+pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
     if result == other {
         return None;
     }
@@ -67,14 +67,17 @@ pub(super) fn dependent_place(result: &Value, repeated: &Value, other: &Value) -
                 let rest = if is_random {
                     None
                 } else {
-                    dependent_place(&result[name], &repeated[name], &other[name])
+                    dependent_location(&result[name], &repeated[name], &other[name])
                 };
                 Some(format!(".{name}{}", rest?))
             })
         }
         (Value::Array(items), Value::Array(others)) if items.len() == others.len() => (0..items.len())
             .find_map(|index| {
-                Some(format!(".{index}{}", dependent_place(&items[index], &repeated[index], &others[index])?))
+                Some(format!(
+                    ".{index}{}",
+                    dependent_location(&items[index], &repeated[index], &others[index])?
+                ))
             }),
         _ => None,
     };

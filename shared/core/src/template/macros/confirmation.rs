@@ -1,12 +1,12 @@
-//! Confirms the result of the user's macros once the deploy knows the values for which they have got stand-ins.
+//! Confirms the result of the user's macros once the deploy knows the values for which they have got placeholders.
 //!
-//! No stand-in can show that a macro compares a parameter with one particular value, such as `prod`. Only the real value can.
+//! No placeholder can show that a macro compares a parameter with one particular value, such as `prod`. Only the real value can.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::comparison::dependent_place;
+use super::comparison::dependent_location;
 use super::hidden::mentions;
 use super::{
     BOOTSTRAP_VERSION, Expansion, KEPT, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, declared, hidden_text,
@@ -18,7 +18,7 @@ use crate::template::{Scope, StackTree, ValueSources, parse_document, partial};
 
 /// Two requests for the same template, whose results may differ only where a macro has copied a value.
 pub struct Confirmation<'a> {
-    pub with_stand_ins: &'a Expansion,
+    pub with_placeholders: &'a Expansion,
     pub with_values: Expansion,
     /// The real values, by the names of their parameters.
     values: BTreeMap<String, String>,
@@ -30,7 +30,7 @@ pub enum MacroCheck {
     /// A rollback and an adoption are to have the result as it was.
     Nothing,
     /// A repeated revision keeps the values that its macros have got. Its imports may have changed, though.
-    StandIns,
+    Placeholders,
     /// An earlier stack of the run may also have changed a value of Parameter Store since the macros have run.
     AllValues,
 }
@@ -79,7 +79,7 @@ impl Expansion {
     /// Returns the requests with the values that `scope` knows. There are none if it knows nothing new that is no secret.
     pub fn confirmation(&self, scope: &Scope<'_>, check: MacroCheck) -> Option<Confirmation<'_>> {
         let mut expressions = Vec::new();
-        // The macros of AWS decide nothing by a stand-in.
+        // The macros of AWS decide nothing by a placeholder.
         if check != MacroCheck::Nothing && self.own_macros().next().is_some() {
             expressions.extend(self.withheld_expressions());
         }
@@ -104,15 +104,15 @@ impl Expansion {
         }
         let mut with_values = self.clone();
         with_values.parameters.extend(values.clone());
-        Some(Confirmation { with_stand_ins: self, with_values, values })
+        Some(Confirmation { with_placeholders: self, with_values, values })
     }
 
     /// Returns the parameters that had their real values in the request, with these.
     fn known_parameters(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.parameters.iter().filter(|(name, _)| !self.stand_ins.has(name))
+        self.parameters.iter().filter(|(name, _)| !self.placeholders.has(name))
     }
 
-    /// Returns each parameter of the request that has a stand-in, with the expression that yields its real value.
+    /// Returns each parameter of the request that has a placeholder, with the expression that yields its real value.
     fn withheld_expressions(&self) -> impl Iterator<Item = (String, Value)> {
         let declared = self.unknown_parameters.iter().map(|name| (name.clone(), json!({ "Ref": name })));
         declared.chain(self.hidden.expressions())
@@ -121,23 +121,23 @@ impl Expansion {
 
 impl Confirmation<'_> {
     /// Whether the processed templates of the two requests mean the same.
-    pub fn agree(&self, of_stand_ins: &[u8], of_values: &[u8]) -> bool {
-        self.filled_in(of_stand_ins) == self.filled_in(of_values)
+    pub fn agree(&self, from_placeholders: &[u8], of_values: &[u8]) -> bool {
+        self.filled_in(from_placeholders) == self.filled_in(of_values)
     }
 
-    /// Refuses processed templates that differ because of the values. `repeated` is from a second run with the stand-ins, and shows
+    /// Refuses processed templates that differ because of the values. `repeated` is from a second run with the placeholders, and shows
     /// which places change with each run anyway.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`].
-    pub fn check(&self, of_stand_ins: &[u8], repeated: &[u8], of_values: &[u8]) -> Result<()> {
-        let place = dependent_place(
-            &self.filled_in(of_stand_ins),
+    pub fn check(&self, from_placeholders: &[u8], repeated: &[u8], of_values: &[u8]) -> Result<()> {
+        let location = dependent_location(
+            &self.filled_in(from_placeholders),
             &self.filled_in(repeated),
             &self.filled_in(of_values),
         );
-        let Some(place) = place else { return Ok(()) };
-        let hidden: Vec<String> = self.with_stand_ins.hidden.parameters().collect();
+        let Some(location) = location else { return Ok(()) };
+        let hidden: Vec<String> = self.with_placeholders.hidden.parameters().collect();
         let names: Vec<String> = self
             .values
             .keys()
@@ -148,10 +148,10 @@ impl Confirmation<'_> {
         let message = format!(
             "a macro decides `{}` by the value of {cause}, which was not known yet when cdkd ran the \
              macro",
-            place.trim_start_matches('.')
+            location.trim_start_matches('.')
         );
         Err(Error::new(Code::UnsupportedIntrinsic, message)
-            .place(&TemplateLocation::stack(self.with_stand_ins.stack.as_str()))
+            .location(&TemplateLocation::stack(self.with_placeholders.stack.as_str()))
             .hint(
                 "if this deploy has just written the value to Parameter Store, deploy again; otherwise \
                  pass the value as a literal",
@@ -159,8 +159,8 @@ impl Confirmation<'_> {
     }
 
     fn filled_in(&self, processed: &[u8]) -> Value {
-        let mut template = self.with_stand_ins.comparable(processed);
-        self.with_stand_ins.stand_ins.fill_in(&mut template, &self.values);
+        let mut template = self.with_placeholders.comparable(processed);
+        self.with_placeholders.placeholders.fill_in(&mut template, &self.values);
         template
     }
 }

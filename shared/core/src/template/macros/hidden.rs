@@ -1,6 +1,6 @@
-//! Hides the expressions that CloudFormation could not evaluate with stand-ins.
+//! Hides the expressions that CloudFormation could not evaluate with placeholders.
 //!
-//! For example, CDK takes the sixth part of an ARN with `Fn::Select` and `Fn::Split`. The stand-in for that ARN has no sixth part,
+//! For example, CDK takes the sixth part of an ARN with `Fn::Select` and `Fn::Split`. The placeholder for that ARN has no sixth part,
 //! so CloudFormation would refuse the change set. cdkd therefore replaces the whole expression by a new parameter, and puts the
 //! expression back when the macros have run.
 
@@ -106,7 +106,7 @@ pub(super) fn has_unhidden(value: &Value, unknown: &[String]) -> bool {
 }
 
 fn needs_real_values(expression: &Value) -> bool {
-    // A mapping may have a list, and its stand-in would be a text.
+    // A mapping may have a list, and its placeholder would be a text.
     NEED_REAL_VALUES.iter().any(|function| expression.get(function).is_some())
         || expression["Fn::Join"][1].get("Fn::FindInMap").is_some()
 }

@@ -8,7 +8,7 @@
 mod comparison;
 mod confirmation;
 mod hidden;
-mod stand_ins;
+mod placeholders;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 
 pub use self::confirmation::{Confirmation, MacroCheck};
 use self::hidden::{HiddenExpressions, has_unhidden, mentions, substitute};
-use self::stand_ins::{StandIns, hide_texts, respell_texts, reveal_texts};
+use self::placeholders::{Placeholders, hide_texts, respell_texts, reveal_texts};
 use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
 use super::syntax::loops::{LANGUAGE_EXTENSIONS, any_map};
 use super::{
@@ -145,14 +145,15 @@ pub struct Expansion {
     /// Only [`Self::finish`] needs this, which a [`Confirmation`] does without.
     #[serde(skip)]
     original: Document,
-    stand_ins: StandIns,
+    #[serde(rename = "standIns")]
+    placeholders: Placeholders,
     hidden: HiddenExpressions,
-    /// The parameters of the template that have stand-ins, and that a macro may care about.
+    /// The parameters of the template that have placeholders, and that a macro may care about.
     unknown_parameters: Vec<String>,
 }
 
 impl Expansion {
-    /// Prepares the change set for a template. A parameter without a plain value in `bound` gets a stand-in.
+    /// Prepares the change set for a template. A parameter without a plain value in `bound` gets a placeholder.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`] if an `Fn::Transform` has such a parameter as an argument.
@@ -175,12 +176,12 @@ impl Expansion {
         let sent_so_far = Value::Object(sent.clone());
         let is_argument = |name: &&String| calls(&sent_so_far).into_iter().any(|call| mentions(call, name));
         if let Some(name) = unknown.iter().find(is_argument) {
-            return Err(stand_ins::needed_by_macro(name).place(&TemplateLocation::stack(stack)));
+            return Err(placeholders::needed_by_macro(name).location(&TemplateLocation::stack(stack)));
         }
         let hidden = HiddenExpressions::hide(&mut sent, &unknown);
         declared_parameters.extend(hidden.parameters().map(|name| (name, ParameterType::String, None)));
 
-        let mut stand_ins = StandIns::default();
+        let mut placeholders = Placeholders::default();
         let mut parameters = BTreeMap::new();
         let mut types = Map::new();
         for (name, kind, known) in declared_parameters {
@@ -190,7 +191,7 @@ impl Expansion {
                 kind if kind.is_list() => "CommaDelimitedList",
                 _ => "String",
             };
-            let value = known.unwrap_or_else(|| stand_ins.add(&name, kind.is_list()));
+            let value = known.unwrap_or_else(|| placeholders.add(&name, kind.is_list()));
             types.insert(name.clone(), json!({ "Type": type_name }));
             parameters.insert(name, value);
         }
@@ -210,8 +211,8 @@ impl Expansion {
             template["Resources"][logical_id] =
                 json!({ "Type": "Custom::Application", "Properties": { "ServiceToken": "none" } });
         }
-        for place in long_descriptions(&original) {
-            if let Some(Value::Object(described)) = template.pointer_mut(&place) {
+        for location in long_descriptions(&original) {
+            if let Some(Value::Object(described)) = template.pointer_mut(&location) {
                 described.shift_remove("Description");
             }
         }
@@ -223,13 +224,13 @@ impl Expansion {
             template,
             parameters,
             original,
-            stand_ins,
+            placeholders,
             hidden,
             unknown_parameters,
         })
     }
 
-    /// Expands the loops beforehand if an expression in one takes a stand-in apart. Such an expression can be hidden only once
+    /// Expands the loops beforehand if an expression in one takes a placeholder apart. Such an expression can be hidden only once
     /// it no longer has the identifier of its loop.
     ///
     /// # Errors
@@ -248,7 +249,7 @@ impl Expansion {
         }
     }
 
-    /// Returns the same expansion with other stand-ins, if a macro of the user could compute something from them.
+    /// Returns the same expansion with other placeholders, if a macro of the user could compute something from them.
     pub fn counterpart(&self) -> Option<Self> {
         self.own_macros().next()?;
         let mut other = self.clone();
@@ -258,7 +259,7 @@ impl Expansion {
             has_hidden_texts |= respell_texts(&mut value);
             value.as_str().unwrap_or_default().clone_into(text);
         }
-        other.parameters.extend(other.stand_ins.respell());
+        other.parameters.extend(other.placeholders.respell());
         (has_hidden_texts || !self.unknown_parameters.is_empty()).then_some(other)
     }
 
@@ -277,25 +278,28 @@ impl Expansion {
     /// Returns the template to deploy. `processed` is that of the change set of the stack with this name and id.
     ///
     /// # Errors
-    /// Returns [`Code::UnsupportedIntrinsic`] if a macro has changed a stand-in, and [`Code::InvalidTemplate`] if macros are left.
+    /// Returns [`Code::UnsupportedIntrinsic`] if a macro has changed a placeholder, and [`Code::InvalidTemplate`] if macros are left.
     pub fn finish(&self, processed: &str, name: &str, id: &str) -> Result<Vec<u8>> {
-        let place = TemplateLocation::stack(self.stack.as_str());
+        let location = TemplateLocation::stack(self.stack.as_str());
         let unusable = |error: Error| {
             Error::new(
                 error.code(),
                 format!("the template's macros returned no valid template: {}", error.message()),
             )
             .hint("correct the macro's Lambda function")
-            .place(&place)
+            .location(&location)
         };
         let mut template = Value::Object(parse_document(processed.as_bytes()).map_err(unusable)?);
-        reveal_texts(&mut template).map_err(|error| error.place(&place))?;
-        self.stand_ins.with_stack(name, id).replace(&mut template).map_err(|error| error.place(&place))?;
+        reveal_texts(&mut template).map_err(|error| error.location(&location))?;
+        self.placeholders
+            .with_stack(name, id)
+            .replace(&mut template)
+            .map_err(|error| error.location(&location))?;
         self.hidden.restore(&mut template);
         let original = Value::Object(self.original.clone());
-        for place in long_descriptions(&self.original) {
-            let description = original.pointer(&place).map(|described| described["Description"].clone());
-            if let Some(Value::Object(described)) = template.pointer_mut(&place) {
+        for location in long_descriptions(&self.original) {
+            let description = original.pointer(&location).map(|described| described["Description"].clone());
+            if let Some(Value::Object(described)) = template.pointer_mut(&location) {
                 described.entry("Description").or_insert(description.unwrap_or_default());
             }
         }
@@ -333,7 +337,7 @@ impl Expansion {
                         "the output of a macro cannot use macros; declare that macro in the template's \
                          own `Transform`",
                     )
-                    .place(&place))
+                    .location(&location))
             }
         }
     }
@@ -379,12 +383,12 @@ fn long_descriptions(document: &Document) -> Vec<String> {
     let outputs = document.get("Outputs").and_then(Value::as_object).into_iter().flatten();
     let of_outputs = outputs.map(|(name, output)| (format!("/Outputs/{name}"), output.get("Description")));
     let mut long = Vec::new();
-    for (place, description) in of_outputs.chain([(String::new(), document.get("Description"))]) {
+    for (location, description) in of_outputs.chain([(String::new(), document.get("Description"))]) {
         if description
             .and_then(Value::as_str)
             .is_some_and(|text| hidden_text(text).len() > LONGEST_DESCRIPTION)
         {
-            long.push(place);
+            long.push(location);
         }
     }
     long

@@ -253,8 +253,8 @@ fn real_values_confirm_a_macro_that_copies_them_and_never_include_a_secret() {
     assert!(!json!(real).to_string().contains("secretsmanager"));
 
     let check = |run_macro: fn(&BTreeMap<String, String>) -> Value| {
-        let of_stand_ins = run_macro(&expansion.parameters).to_string().into_bytes();
-        confirmation.check(&of_stand_ins, &of_stand_ins, run_macro(real).to_string().as_bytes())
+        let from_placeholders = run_macro(&expansion.parameters).to_string().into_bytes();
+        confirmation.check(&from_placeholders, &from_placeholders, run_macro(real).to_string().as_bytes())
     };
     check(|given| json!([format!("a-{}", given["Stage"]), given["Zones"].split(',').collect::<Value>()]))
         .unwrap();

@@ -96,7 +96,7 @@ impl BoundParameters {
                         .hint(
                             "use the dynamic reference `{{resolve:ssm-secure:…}}` where the value is needed",
                         )
-                        .place(&root.down(parameter.as_str())),
+                        .location(&root.down(parameter.as_str())),
                     );
                     continue;
                 }
@@ -160,7 +160,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
                 }
                 bound.sources.insert(name.clone(), source);
             }
-            Err(error) => errors.push(error.place(&at)),
+            Err(error) => errors.push(error.location(&at)),
         }
     }
     Error::all(errors)?;
@@ -183,7 +183,7 @@ fn undeclared_parameters(
             let hint = format!(
                 "remove the value; if it is meant for another stack, name that stack: `Stack:{name}=…`"
             );
-            let error = Error::new(Code::UnknownParameter, message).place(root).hint(hint);
+            let error = Error::new(Code::UnknownParameter, message).location(root).hint(hint);
             error.suggest(name, template.parameters.keys().map(String::as_str))
         })
         .collect()

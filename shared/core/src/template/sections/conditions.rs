@@ -13,7 +13,7 @@ use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Templat
 ///
 /// # Errors
 /// Returns all malformed expressions at once. If there are none, it returns the first error of the
-/// evaluation: for example [`Code::CircularDependency`], which names the circle, or
+/// evaluation: for example [`Code::CircularDependency`], which names the cycle, or
 /// [`Code::UnresolvedReference`] for a condition that depends on a value that is not known before the deploy.
 pub fn conditions(
     template: &Template,
@@ -65,7 +65,7 @@ pub(crate) struct ConditionEvaluator<'a> {
     pub scope: Scope<'a>,
     decided: IndexMap<&'a str, bool>,
     /// The conditions whose evaluation has begun. Each waits for the next one, so a name that occurs twice is
-    /// a circle.
+    /// a cycle.
     waiting: Vec<&'a str>,
 }
 
@@ -80,12 +80,12 @@ impl<'a> ConditionEvaluator<'a> {
             return Err(unknown_condition(template, name, at));
         };
         if let Some(start) = self.waiting.iter().position(|waiting| waiting == name) {
-            let circle: Vec<&str> = self.waiting.iter().skip(start).copied().chain([name.as_str()]).collect();
-            let message = format!("conditions depend on each other in a cycle: {}", circle.join(" → "));
+            let cycle: Vec<&str> = self.waiting.iter().skip(start).copied().chain([name.as_str()]).collect();
+            let message = format!("conditions depend on each other in a cycle: {}", cycle.join(" → "));
             return Err(Error::new(Code::CircularDependency, message)
                 .hint("remove one of the references to break the cycle")
-                .detail("circle", circle)
-                .place(&at.place()));
+                .detail("circle", cycle)
+                .location(&at.location()));
         }
         self.waiting.push(name);
         let root = TemplateLocation::stack(template.stack.as_str()).down("Conditions");

@@ -19,7 +19,7 @@ pub(crate) fn find<'t>(
 ) -> Result<&'t Value> {
     let missing = |message: String, key: &str, known: &mut dyn Iterator<Item = &'t String>| {
         Error::new(Code::UnresolvedReference, message)
-            .place(&at.place())
+            .location(&at.location())
             .suggest(key, known.map(String::as_str))
     };
     let mapping = template.mappings.get(map).ok_or_else(|| {

@@ -56,11 +56,11 @@ pub(crate) fn exported_resources<'t>(
     template: &'t Template,
     conditions: &'t IndexMap<String, bool>,
 ) -> BTreeSet<&'t LogicalId> {
-    let place = TemplateLocation::stack(template.stack.as_str());
+    let location = TemplateLocation::stack(template.stack.as_str());
     let mut analyzer = Analyzer::new(template, conditions, Context::Value);
     for output in template.outputs.values() {
         if output.export_name.is_some() && holds(output.condition.as_deref(), conditions) {
-            analyzer.visit_expression(&output.value, &Path::Root(&place));
+            analyzer.visit_expression(&output.value, &Path::Root(&location));
         }
     }
     analyzer.references.into_iter().collect()
@@ -71,10 +71,10 @@ pub(crate) fn evaluate_output(
     name: &str,
     output: &Output,
     scope: &Scope<'_>,
-    place: &TemplateLocation,
+    location: &TemplateLocation,
 ) -> Result<OutputValue> {
-    let refuse = |message: String| Error::new(Code::InvalidTemplate, message).place(place);
-    let root = Path::Root(place);
+    let refuse = |message: String| Error::new(Code::InvalidTemplate, message).location(location);
+    let root = Path::Root(location);
     let node = eval(&output.value, scope, &root.key("Value"))?;
     let value = node.scalar_text().ok_or_else(|| {
         refuse(format!("the value of output `{name}` must be a string, not {}", kind(&node)))
@@ -89,7 +89,7 @@ pub(crate) fn evaluate_output(
             )));
         }
         Some(expression) => {
-            let text = evaluate_export_name(name, expression, scope, place)?;
+            let text = evaluate_export_name(name, expression, scope, location)?;
             if text.secrets().next().is_some() {
                 masked_export_name = Some(mask_secrets(&text));
             }
@@ -108,13 +108,13 @@ pub(crate) fn evaluate_export_name(
     name: &str,
     expression: &Value,
     scope: &Scope<'_>,
-    place: &TemplateLocation,
+    location: &TemplateLocation,
 ) -> Result<Text> {
     if let Value::String(literal) = expression {
         return Ok(Text::plain(literal.as_str()));
     }
-    let refuse = |message: String| Error::new(Code::InvalidTemplate, message).place(place);
-    let node = eval(expression, scope, &Path::Root(place).key("Export").key("Name"))?;
+    let refuse = |message: String| Error::new(Code::InvalidTemplate, message).location(location);
+    let node = eval(expression, scope, &Path::Root(location).key("Export").key("Name"))?;
     let text = node.scalar_text().ok_or_else(|| {
         refuse(format!("the export name of output `{name}` must be a string, not {}", kind(&node)))
     })?;
@@ -147,8 +147,8 @@ impl Template {
         &'t self,
         conditions: &'t IndexMap<String, bool>,
     ) -> IndexMap<&'t str, BTreeSet<&'t LogicalId>> {
-        let place = TemplateLocation::default();
-        let root = Path::Root(&place);
+        let location = TemplateLocation::default();
+        let root = Path::Root(&location);
         self.outputs
             .iter()
             .filter(|(_, output)| holds(output.condition.as_deref(), conditions))

@@ -145,18 +145,18 @@ impl RuleChecker<'_> {
         .hint(hint)
         .detail("rule", name)
         .detail("parameters", self.parameters.iter().cloned().collect::<Vec<_>>())
-        .place(&at.place())
+        .location(&at.location())
     }
 
     fn add_error(&mut self, code: Code, message: String, at: &Path<'_>) {
-        self.errors.push(Error::new(code, message).place(&at.place()));
+        self.errors.push(Error::new(code, message).location(&at.location()));
     }
 
     /// Reports the keys that are not `known`.
     fn check_keys(&mut self, fields: &Map<String, Value>, known: &[&str], owner: &str, at: &Path<'_>) {
         for key in fields.keys().filter(|key| !known.contains(&key.as_str())) {
             let error = Error::new(Code::InvalidTemplate, format!("`{key}` is not a key of {owner}"));
-            self.errors.push(error.suggest(key, known.iter().copied()).place(&at.key(key).place()));
+            self.errors.push(error.suggest(key, known.iter().copied()).location(&at.key(key).location()));
         }
     }
 
@@ -226,7 +226,7 @@ impl RuleChecker<'_> {
                 .hint(format!("a rule can use {}", list(ASSERTION_FUNCTIONS)))
                 .suggest(name, ASSERTION_FUNCTIONS.iter().copied())
         };
-        self.errors.push(error.detail("fragment", name).place(&at.place()));
+        self.errors.push(error.detail("fragment", name).location(&at.location()));
     }
 
     /// Evaluates a value that an assertion compares. The result is `None` if the value is unknown, or if the
@@ -285,7 +285,7 @@ impl RuleChecker<'_> {
             let error =
                 Error::new(Code::UnsupportedIntrinsic, format!("`Fn::RefAll` of `{name}` is not supported"))
                     .hint("list the allowed values in the rule or in `AllowedValues`");
-            self.errors.push(error.detail("fragment", name).place(&at.place()));
+            self.errors.push(error.detail("fragment", name).location(&at.location()));
             return None;
         }
         match self.lookups.get(Lookup::All(name.to_owned()))? {
@@ -355,7 +355,7 @@ impl RuleChecker<'_> {
             Error::new(Code::InvalidIntrinsic, message)
                 .hint(hint)
                 .detail("fragment", attribute)
-                .place(&at.place()),
+                .location(&at.location()),
         );
         None
     }
@@ -401,7 +401,7 @@ impl RuleChecker<'_> {
         let error =
             Error::new(Code::UnresolvedReference, format!("the template declares no parameter `{name}`"))
                 .detail("fragment", name)
-                .place(&at.place());
+                .location(&at.location());
         self.errors.push(error.suggest(name, self.template.parameters.keys().map(String::as_str)));
         None
     }

@@ -104,7 +104,7 @@ impl Template {
         for (logical_id, resource) in
             document.get_mut("Resources").and_then(Value::as_object_mut).into_iter().flatten()
         {
-            let at = self.properties_place(&LogicalId::unchecked(logical_id));
+            let at = self.properties_location(&LogicalId::unchecked(logical_id));
             // This starts inside of `Properties`, because a resource whose only property is called `Ref` has
             // no computed name.
             if let Some(Value::Object(properties)) = resource.get_mut("Properties") {
@@ -156,7 +156,7 @@ impl Computation<'_> {
                         Error::new(Code::InvalidIntrinsic, message)
                             .hint(format!("to compute the name, add the transform `{LANGUAGE_EXTENSIONS}`"))
                             .detail("fragment", function)
-                            .place(&at),
+                            .location(&at),
                     );
                 } else if let Some(text) = self.evaluate_string(&function, &expression, &at) {
                     match map.get_mut(&function) {
@@ -184,7 +184,7 @@ impl Computation<'_> {
                     )
                     .hint("compute it from parameters, mappings and conditions")
                     .detail("fragment", key)
-                    .place(at),
+                    .location(at),
                 ),
             },
             Err(error) => self.errors.push(error),

@@ -73,7 +73,7 @@ impl Template {
             )
             .hint(format!("add `\"Transform\": \"{LANGUAGE_EXTENSIONS}\"` to the template"))
             .detail("fragment", "Fn::ForEach")
-            .place(&root));
+            .location(&root));
         }
         let mut document = document.as_ref().clone();
         self.expand_loops(&mut document, bound, pseudo)?;
@@ -184,7 +184,7 @@ impl Expansion<'_> {
     fn add_error(&mut self, message: String, at: &TemplateLocation, hint: &str) {
         let fragment = at.path.last().cloned().unwrap_or_default();
         let error = Error::new(Code::InvalidIntrinsic, message).hint(hint).detail("fragment", fragment);
-        self.errors.push(error.place(at));
+        self.errors.push(error.location(at));
     }
 
     /// Expands the loop `key` and inserts the entries that it produces into `map`.

@@ -60,7 +60,7 @@ impl Template {
     /// macro in a place where only a name is allowed.
     pub fn parse(bytes: &[u8], stack: &str) -> Result<Template> {
         let root = TemplateLocation::stack(stack);
-        let document = parse_document(bytes).map_err(|error| error.place(&root))?;
+        let document = parse_document(bytes).map_err(|error| error.location(&root))?;
 
         let mut reader = Reader { errors: Vec::new() };
         let unexpanded = loops::needs_expansion(&document).then(|| Box::new(document.clone()));
@@ -158,13 +158,14 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub fn add_error(&mut self, message: impl Into<String>, at: &TemplateLocation) {
-        self.errors.push(Error::new(Code::InvalidTemplate, message).place(at));
+        self.errors.push(Error::new(Code::InvalidTemplate, message).location(at));
     }
 
     pub fn add_unsupported(&mut self, feature: &str, at: &TemplateLocation) {
         let message = format!("{feature} is not supported by this version of cdkd");
-        self.errors
-            .push(Error::new(Code::UnsupportedIntrinsic, message).hint(DEPLOY_WITH_CLOUDFORMATION).place(at));
+        self.errors.push(
+            Error::new(Code::UnsupportedIntrinsic, message).hint(DEPLOY_WITH_CLOUDFORMATION).location(at),
+        );
     }
 
     fn add_wrong_type(&mut self, expected: &str, found: &Value, at: &TemplateLocation) {
@@ -175,7 +176,7 @@ impl Reader {
     /// Reports a key that is not `expected`, such as "an attribute of a resource", and suggests one of the
     /// `known` keys.
     pub fn add_unknown_key(&mut self, key: &str, expected: &str, known: &[&str], at: &TemplateLocation) {
-        let error = Error::new(Code::InvalidTemplate, format!("`{key}` is not {expected}")).place(at);
+        let error = Error::new(Code::InvalidTemplate, format!("`{key}` is not {expected}")).location(at);
         self.errors.push(error.suggest(key, known.iter().copied()));
     }
 

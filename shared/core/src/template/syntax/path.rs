@@ -21,11 +21,11 @@ impl<'a> Path<'a> {
     }
 
     /// Builds the place for an error.
-    pub fn place(&self) -> TemplateLocation {
+    pub fn location(&self) -> TemplateLocation {
         match self {
-            Path::Root(place) => (*place).clone(),
-            Path::Key(parent, key) => parent.place().down(*key),
-            Path::Index(parent, index) => parent.place().down(index.to_string()),
+            Path::Root(location) => (*location).clone(),
+            Path::Key(parent, key) => parent.location().down(*key),
+            Path::Index(parent, index) => parent.location().down(index.to_string()),
         }
     }
 }

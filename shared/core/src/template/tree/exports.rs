@@ -50,15 +50,15 @@ impl StackTree<'_> {
         for (path, stack) in &self.stacks {
             let bound = self.parameters(path, ValueSources::nothing())?;
             let reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
-            for (name, places) in &reads.exports {
+            for (name, locations) in &reads.exports {
                 let Some(export) = self.export(path, name) else { continue };
                 let around = innermost_common_stack(path, &export.path);
                 let exporters = match child_towards(&around, &export.path) {
                     Some(nested) => vec![nested],
                     None => self.resources_of(export)?,
                 };
-                for place in places {
-                    let importer = match (child_towards(&around, path), &place.logical_id) {
+                for location in locations {
+                    let importer = match (child_towards(&around, path), &location.logical_id) {
                         (Some(nested), _) => nested,
                         (None, Some(logical_id)) => path.join(logical_id),
                         // An output is evaluated when everything is there.
@@ -88,11 +88,11 @@ impl StackTree<'_> {
         };
         if self.depth.get() > self.exports.len() {
             let message = format!("the value of output `{output}` of {} depends on itself", stack.key);
-            let place =
+            let location =
                 TemplateLocation::stack(stack.key.stack.as_str()).down("Outputs").down(output.as_str());
             return Err(Error::new(Code::CircularDependency, message)
                 .hint("remove one of the `Fn::ImportValue` calls through which it reads its own export")
-                .place(&place));
+                .location(&location));
         }
         self.depth.set(self.depth.get() + 1);
         let value = self.output(path, output, &found.value, known);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn e40_exports_that_import_each_other_are_a_circle() {
+    fn e40_exports_that_import_each_other_are_a_cycle() {
         let other = |own: &str, other: &str| {
             json!({"template": {"Resources": {"Q": {}}, "Outputs": {
                 "O": {"Value": {"Fn::ImportValue": other}, "Export": {"Name": own}},

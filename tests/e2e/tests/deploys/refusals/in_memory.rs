@@ -109,12 +109,12 @@ fn stacks_that_wait_for_each_other_are_named() {
     };
     let import = |name: &str| json!({ "Fn::ImportValue": name });
     let read = |stack: &str| json!({ "Fn::GetStackOutput": { "StackName": stack, "OutputName": "O" } });
-    let circles = [
+    let cycles = [
         (import("circle-right"), import("circle-left")),
         (import("circle-right"), read("Left")),
         (read("Right"), read("Left")),
     ];
-    for (left, right) in circles {
+    for (left, right) in cycles {
         let app = App::default()
             .stack(importing("Left", "circle-left", left))
             .stack(importing("Right", "circle-right", right))
@@ -148,7 +148,7 @@ fn an_unsupported_function_is_refused_by_name() {
 }
 
 #[test]
-fn references_to_nothing_and_circles_are_refused() {
+fn references_to_nothing_and_cycles_are_refused() {
     let named = |reference: Value| {
         let mut resources = parameter();
         resources["P"]["Properties"]["Value"] = reference;

@@ -183,7 +183,7 @@ fn p16_a_delete_that_aws_refuses_waits_for_a_run_that_names_it() {
 }
 
 #[test]
-fn e4_an_export_that_is_held_after_a_move_cannot_be_taken_back_alone() {
+fn e4_an_export_that_is_held_after_a_move_cannot_be_rolled_back_alone() {
     let world = world_of_cloud_control();
     // The output stays as it is, and only its condition changes.
     let first = |exports: bool| {

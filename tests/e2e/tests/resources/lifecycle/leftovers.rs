@@ -120,7 +120,7 @@ fn the_first_plan_after_a_refused_delete_can_be_deployed() {
 }
 
 #[test]
-fn a_leftover_returns_with_its_data_and_survives_the_undo_of_that() {
+fn a_leftover_returns_with_its_data_and_survives_the_rollback_of_that() {
     let world = world();
     let api = world.aws.api();
     replace_full_bucket(&world, "Revived", ["revived-old", "revived-new"]);

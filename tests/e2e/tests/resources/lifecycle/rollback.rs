@@ -16,7 +16,7 @@ fn role(name: &str, trusted: &str, policies: &Value) -> Stack {
 }
 
 #[test]
-fn an_update_that_fails_after_its_first_call_is_undone() {
+fn an_update_that_fails_after_its_first_call_is_rolled_back() {
     let world = world();
     let name = "HalfUpdated";
     world.deploy(role(name, "lambda", &json!([])));
@@ -26,7 +26,7 @@ fn an_update_that_fails_after_its_first_call_is_undone() {
 }
 
 #[test]
-fn an_update_that_cannot_be_undone_is_failed_and_the_old_template_repairs_it() {
+fn an_update_that_cannot_be_rolled_back_is_failed_and_the_old_template_repairs_it() {
     let world = world();
     let name = "NotUndone";
     world.deploy(role(name, "lambda", &json!([])));
@@ -48,7 +48,7 @@ fn an_update_that_cannot_be_undone_is_failed_and_the_old_template_repairs_it() {
 }
 
 #[test]
-fn the_first_change_of_an_adopted_policy_is_undone() {
+fn the_first_change_of_an_adopted_policy_is_rolled_back() {
     let world = world();
     let name = "AdoptedGrants";
     make_role(&world, name);
@@ -97,7 +97,7 @@ fn what_a_replacement_deletes_first_comes_back_or_is_named_as_lost() {
 }
 
 #[test]
-fn a_create_whose_repeat_is_refused_after_a_lost_response_is_undone() {
+fn a_create_whose_repeat_is_refused_after_a_lost_response_is_rolled_back() {
     let world = world();
     let mut resources = json!({ "Topic": resource("AWS::SNS::Topic", &json!({})) });
     world.deploy(Stack::with("LostSubscribe", &resources));

@@ -28,7 +28,7 @@ fn schedule(world: &World, name: &str, group: &str) -> Option<Value> {
 }
 
 #[test]
-fn p23_a_schedule_survives_a_refused_update_and_the_undo_of_another() {
+fn p23_a_schedule_survives_a_refused_update_and_the_rollback_of_another() {
     let world = world();
     let name = "InPlace";
     let live = || schedule(&world, name, name).unwrap();

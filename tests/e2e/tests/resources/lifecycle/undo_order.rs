@@ -65,7 +65,7 @@ fn a_function_gets_its_dead_letter_queue_back_after_the_permission_for_it() {
 }
 
 #[test]
-fn the_result_names_the_users_of_attributes_that_a_handler_changes_in_the_undo() {
+fn the_result_names_the_users_of_attributes_that_a_handler_changes_in_the_rollback() {
     let world = world();
     let handler = Handler::new(&world, "draws-anew", |event| {
         Some(success(event, "one", &json!({ "Data": { "Drawn": event["RequestId"] } })))

@@ -163,7 +163,7 @@ impl Stacks {
         account().tell(|| format!("    CloudFormation deletes {name}: {done:?}"));
     }
 
-    /// Makes a change, and takes it back if it fails or touches an export in use.
+    /// Makes a change, and rolls it back if it fails or touches an export in use.
     fn atomically(&mut self, change: impl FnOnce(&mut Self) -> Result<(), String>) -> Result<(), String> {
         let before = (self.clone(), account().cloud.borrow().clone());
         let done = change(self).and_then(|()| {

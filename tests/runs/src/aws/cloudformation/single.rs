@@ -1,4 +1,4 @@
-//! The single-resource stacks and the temporary stacks of CloudFormation. An operation that fails is undone.
+//! The single-resource stacks and the temporary stacks of CloudFormation. An operation that fails is rolled back.
 //!
 //! Source: AWS CloudFormation API Reference.
 

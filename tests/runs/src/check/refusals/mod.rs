@@ -7,7 +7,7 @@
 //! | `RefusedByRule` | a change of a stack under the rule, and either no saved plan or a refusal by the review function |
 //! | `CannotRollBack` | one of the limits of a rollback in the runs that the stacks have had |
 //! | `DataLossRefused` | a move that is at risk, or an option or a rule that refuses losses; then a queue has to go, or the run has to add one while it stops using a queue of another stack |
-//! | `CannotMove` | a resource that is to move and has several equal matches, would be replaced, enters a stack that expires or was left unfinished; a move that is undone without its new stack in the run; or a former stack with a resource that no file lists |
+//! | `CannotMove` | a resource that is to move and has several equal matches, would be replaced, enters a stack that expires or was left unfinished; a move that is rolled back without its new stack in the run; or a former stack with a resource that no file lists |
 //! | `StackHasActiveImportsError` | a stack that imports or holds what is removed; a read or a dependency counts only against an expiry |
 
 mod disturbances;

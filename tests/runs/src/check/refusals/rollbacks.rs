@@ -56,7 +56,7 @@ impl PlannedStacks<'_> {
         }
     }
 
-    /// Whether a resource has moved between two stacks, of which only one may go back. Both do if one complete deploy is undone.
+    /// Whether a resource has moved between two stacks, of which only one may go back. Both do if one complete deploy is rolled back.
     fn may_split_move(&self, reach: &Reach<'_>) -> bool {
         let mut since = reach.past.runs.iter().skip(reach.targets.start);
         let later: Vec<&PastRun> = reach.later_runs().collect();
@@ -76,9 +76,10 @@ impl PlannedStacks<'_> {
 
         let stacks = reach.stacks();
         let is_in_the_way = |run: &PastRun| match run.purpose {
-            Purpose::Deploy { .. } => {
-                reach.undone.iter().any(|undone| run.purpose != undone.purpose || run.has_overlapped)
-            }
+            Purpose::Deploy { .. } => reach
+                .rolled_back
+                .iter()
+                .any(|rolled_back| run.purpose != rolled_back.purpose || run.has_overlapped),
             Purpose::Rollback { is_named } => is_named,
             Purpose::Redeploy | Purpose::Other => false,
         };
@@ -112,10 +113,10 @@ impl PlannedStacks<'_> {
     }
 }
 
-/// Whether none of the stacks of the deploy to undo may have existed before.
+/// Whether none of the stacks of the deploy to roll back may have existed before.
 fn is_first_deploy(reach: &Reach<'_>) -> bool {
     let is_new = |deploy: &&PastRun| {
         reach.pictures().any(|picture| deploy.members.iter().all(|stack| !picture.contains_key(stack)))
     };
-    reach.undone.iter().any(is_new)
+    reach.rolled_back.iter().any(is_new)
 }

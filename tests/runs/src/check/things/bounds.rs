@@ -118,7 +118,7 @@ impl Ledger {
     }
 }
 
-/// An undo keeps the replacement of a thing whose policy retains replaced resources.
+/// A rollback keeps the replacement of a thing whose policy retains replaced resources.
 fn check_delete_of_new(report: &Report, Deleted { id, entry, .. }: &Deleted) -> Checked {
     let is_retained = report.steps.iter().any(|step| {
         step.operation == Work::Replace

@@ -115,7 +115,7 @@ impl Ledger {
         match outcome {
             "deployed" | "destroyed" => self.check_template(report)?,
             "rolledBack" => self.check_rolled_back(report, was_torn)?,
-            "failed" if report.is_undone && !was_torn => self.check_undone(report)?,
+            "failed" if report.is_rolled_back && !was_torn => self.check_attempted_rollback(report)?,
             "refused" => {
                 let is_untouched = self.deleted.is_empty() && self.entries.keys().eq(self.before.keys());
                 let what = (Invariant::PlanIsAnUpperBound, "a run without a plan changes things");

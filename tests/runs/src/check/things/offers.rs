@@ -37,7 +37,7 @@ impl Ledger {
         let mut offered: Vec<String> = adopted.map(|(id, _)| id.clone()).collect();
         offered.extend(self.returning(report));
         if run.intent.is_rollback() {
-            // A rollback takes back what the stack has had, also under a generated name.
+            // A rollback reuses what the stack has had, also under a generated name.
             let left = self.entries.iter().filter(|(_, entry)| entry.former_owner == Some(report.stack));
             offered.extend(left.map(|(id, _)| id.clone()));
         }

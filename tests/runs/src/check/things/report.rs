@@ -31,8 +31,8 @@ pub struct Report {
     pub values: BTreeMap<String, String>,
     pub outcome: String,
     pub error: Option<Value>,
-    /// Whether the stack is to be undone if it fails.
-    pub is_undone: bool,
+    /// Whether the stack is to be rolled back if it fails.
+    pub is_rolled_back: bool,
     /// Whether the result warns of deletes that stay pending. From its second failure on, a delete causes nothing else.
     pub has_leftovers: bool,
     pub faults: Vec<Incident>,
@@ -95,7 +95,7 @@ impl Checker {
             steps: read_steps(account, run, stack),
             values,
             error: row(run, stack).get("error").cloned().or(of_run),
-            is_undone: intent.command == Command::Deploy && intent.options.rollback,
+            is_rolled_back: intent.command == Command::Deploy && intent.options.rollback,
             has_leftovers: run.warns_of_pending_delete(),
             faults: account.faults.borrow().happened.clone(),
         })

@@ -1,4 +1,4 @@
-//! After a failed deploy, each old thing is as before unless AWS cannot undo its change. That also holds if the run does not say so.
+//! After a failed deploy, each old thing is as before unless AWS cannot roll back its change. That also holds if the run does not say so.
 
 use serde_json::Value;
 
@@ -23,13 +23,13 @@ fn readable(entry: &Entry) -> Value {
 }
 
 impl Ledger {
-    /// Checks a stack whose run says that its undo is not complete.
-    pub(super) fn check_undone(&self, report: &Report) -> Checked {
+    /// Checks a stack whose run says that its rollback is not complete.
+    pub(super) fn check_attempted_rollback(&self, report: &Report) -> Checked {
         if self.may_have_hit_restore(report) {
             return Ok(());
         }
 
-        let law = |what| (Invariant::FailedDeployIsUndone, what);
+        let law = |what| (Invariant::FailedDeployIsRolledBack, what);
         for (id, before) in &self.before {
             let Some(now) = self.entries.get(id).filter(|now| now.serial == before.serial) else {
                 ensure(may_make_room(before), law("an old thing is gone"), || id.clone())?;

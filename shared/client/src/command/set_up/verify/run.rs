@@ -11,7 +11,7 @@ use cdkd_core::{Code, NextCommand};
 use serde_json::{Value, json};
 
 use super::leftovers::Inventory;
-use super::scenarios::{Course, Scenario};
+use super::scenarios::{Scenario, ScenarioKind};
 use super::timings::Timings;
 use super::{compare, routes, secret};
 use crate::app::settings::unusable;
@@ -38,14 +38,14 @@ impl ScenarioRun<'_> {
     pub async fn all(&self) -> Result<()> {
         let began = now();
         let app = self.upload(false).await?;
-        match self.scenario.course {
-            Course::Compared => self.deploy_in_both_ways(&app).await?,
-            Course::Stopped => self.deploy_after_stop(&app).await?,
-            Course::Called => {
+        match self.scenario.scenario_kind {
+            ScenarioKind::Compared => self.deploy_in_both_ways(&app).await?,
+            ScenarioKind::Stopped => self.deploy_after_stop(&app).await?,
+            ScenarioKind::Called => {
                 self.expect("deploy", "deployed", &app).await?;
                 self.call_route("first").await?;
             }
-            Course::Plain | Course::Searched | Course::InOrder => {
+            ScenarioKind::Plain | ScenarioKind::Searched | ScenarioKind::InOrder => {
                 self.expect("deploy", "deployed", &app).await?;
             }
         }
@@ -56,10 +56,10 @@ impl ScenarioRun<'_> {
         self.expect("unchanged", "unchanged", &app).await?;
         let changed = self.upload(true).await?;
         self.expect("change", "deployed", &changed).await?;
-        if self.scenario.course == Course::Called {
+        if self.scenario.scenario_kind == ScenarioKind::Called {
             self.call_route("second").await?;
         }
-        if self.scenario.course == Course::Searched {
+        if self.scenario.scenario_kind == ScenarioKind::Searched {
             for stack in self.scenario.stacks(self.prefix) {
                 secret::search(self.client, &stack, began).await?;
             }
@@ -149,7 +149,7 @@ impl ScenarioRun<'_> {
 
     fn input(&self, assembly: &str) -> Value {
         let mut input = json!({ "assembly": assembly, "stacks": self.scenario.stacks(self.prefix) });
-        if self.scenario.course == Course::InOrder {
+        if self.scenario.scenario_kind == ScenarioKind::InOrder {
             input["options"] = json!({ "stackConcurrency": 1 });
         }
         input
@@ -221,7 +221,7 @@ impl ScenarioRun<'_> {
     async fn reason_to_give_up(&self) -> Error {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
-            if self.scenario.course == Course::InOrder && began.elapsed() > LONGEST_IN_ORDER {
+            if self.scenario.scenario_kind == ScenarioKind::InOrder && began.elapsed() > LONGEST_IN_ORDER {
                 return Error::with_code(
                     Code::Unexpected,
                     "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",

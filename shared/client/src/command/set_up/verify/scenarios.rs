@@ -13,12 +13,12 @@ pub struct Scenario {
     pub app: &'static str,
     pub stacks: &'static [&'static str],
     pub about: &'static str,
-    pub course: Course,
+    pub scenario_kind: ScenarioKind,
 }
 
 /// What a scenario does besides deploying its app, leaving it alone, changing it and destroying it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Course {
+pub enum ScenarioKind {
     Plain,
     /// The first deploy is stopped half way. The next one goes on from there.
     Stopped,
@@ -41,84 +41,84 @@ pub const SCENARIOS: &[Scenario] = &[
         app: "webapp",
         stacks: &["WebApp"],
         about: "queues, topics, a table, a bucket and a role",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "stopped",
         app: "webapp",
         stacks: &["WebApp"],
         about: "the same app; its first deploy is stopped half way, and the next one finishes it",
-        course: Course::Stopped,
+        scenario_kind: ScenarioKind::Stopped,
     },
     Scenario {
         name: "compared",
         app: "webapp",
         stacks: &["WebApp"],
         about: "the same app; direct service calls and Cloud Control must create equal resources",
-        course: Course::Compared,
+        scenario_kind: ScenarioKind::Compared,
     },
     Scenario {
         name: "references",
         app: "references",
         stacks: &["Producer", "Consumer", "ChainA", "ChainB", "ChainC"],
         about: "stacks that import from each other",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "assets",
         app: "assets",
         stacks: &["Phrases", "Greeter"],
         about: "functions, a layer and a state machine with code from assets",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "routes",
         app: "routes",
         stacks: &["Apis"],
         about: "a public REST API and HTTP API get a new route to a new function, which is called",
-        course: Course::Called,
+        scenario_kind: ScenarioKind::Called,
     },
     Scenario {
         name: "shop",
         app: "shop",
         stacks: &["ShopOrders", "ShopWebsite"],
         about: "two APIs, a VPC, a website, and CDK's own custom resources",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "secret",
         app: "secret",
         stacks: &["Vault"],
         about: "a function gets a secret, which must not appear in cdkd's buckets, history or logs",
-        course: Course::Searched,
+        scenario_kind: ScenarioKind::Searched,
     },
     Scenario {
         name: SLOW,
         app: "slow",
         stacks: &["Slow"],
         about: "an image, an ECS service, a public load balancer, CloudFront and a database",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "macros",
         app: "macros",
         stacks: &["Sam"],
         about: "checks that CloudFormation expands a SAM template in a change set that is not executed",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "updates",
         app: "updates",
         stacks: &["Routes"],
         about: "checks that a temporary CloudFormation stack can make an update that Cloud Control refuses",
-        course: Course::Plain,
+        scenario_kind: ScenarioKind::Plain,
     },
     Scenario {
         name: "order",
         app: "references",
         stacks: &["Producer", "Consumer", "ChainA", "ChainB", "ChainC"],
         about: "checks that Step Functions starts the items of a Map in their order",
-        course: Course::InOrder,
+        scenario_kind: ScenarioKind::InOrder,
     },
 ];
 

@@ -282,7 +282,7 @@ fn t14_dependencies_across_stages_are_respected() {
 }
 
 #[test]
-fn a_circle_of_imports_or_reads_is_refused_with_the_names_of_its_stacks() {
+fn a_cycle_of_imports_or_reads_is_refused_with_the_names_of_its_stacks() {
     for stacks in [
         &["A imports:b exports:a", "B imports:a exports:b"][..],
         &["A needs:B exports:a", "B imports:a"],
@@ -305,7 +305,7 @@ fn dependencies_through_a_stack_that_is_not_selected_stay() {
 }
 
 #[test]
-fn a_circle_in_the_manifest_is_refused_with_the_names_of_its_stacks() {
+fn a_cycle_in_the_manifest_is_refused_with_the_names_of_its_stacks() {
     let app = app(&json!({"A": stack(&["B"]), "B": stack(&["C"]), "C": stack(&["B"])}));
     let error = names(&app, &[]).unwrap_err();
     assert_eq!(error.code(), Code::CircularDependency);

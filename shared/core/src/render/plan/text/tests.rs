@@ -63,12 +63,12 @@ fn a_plan_is_read_at_a_glance() {
 
 #[test]
 fn the_summary_has_all_that_an_approval_needs() {
-    let right = |action: &str| json!({ "id": "P", "path": "Web/Policy", "change": "allow", "who": ["Guest"], "what": { "Action": action, "Resource": "*" } });
-    let rights = ["a:A", "a:B", "a:C", "a:D", "a:E", "*"].map(right);
+    let permission = |action: &str| json!({ "id": "P", "path": "Web/Policy", "change": "allow", "who": ["Guest"], "what": { "Action": action, "Resource": "*" } });
+    let permissions = ["a:A", "a:B", "a:C", "a:D", "a:E", "*"].map(permission);
     let moved = json!({ "from": { "stack": "Web", "logicalId": "Old" }, "to": { "stack": "Db", "logicalId": "New", "path": "Db/Jobs" }, "type": "AWS::SQS::Queue" });
     let holds = "the ARN of Db/Jobs";
     let web = plan(&json!({
-        "account": "123456789012", "rights": rights, "moves": [moved],
+        "account": "123456789012", "rights": permissions, "moves": [moved],
         "settings": [{ "path": "TerminationProtection", "before": true, "after": false }],
         "resources": [
             { "id": "T", "path": "Web/Orders", "type": "AWS::DynamoDB::Table", "operation": "delete", "losesData": true },
@@ -129,9 +129,9 @@ fn a_wider_statement_stands_once_and_a_narrower_one_is_still_shown() {
         let policy = |actions: &[&str]| json!({ "PolicyDocument": { "Statement": [{ "Effect": "Allow", "Action": actions, "Resource": "*" }] } });
         let statements =
             crate::stack_plan::permission_changes::changed_statements(&policy(before), &policy(after));
-        let right = json!({ "id": "P", "change": "allow", "who": ["R"], "what": { "Action": "a:New", "Resource": "*" } });
+        let permission = json!({ "id": "P", "change": "allow", "who": ["R"], "what": { "Action": "a:New", "Resource": "*" } });
         let resource = json!({ "id": "P", "operation": "update", "statements": statements });
-        text(&[plan(&json!({ "resources": [resource], "rights": [right] }))])
+        text(&[plan(&json!({ "resources": [resource], "rights": [permission] }))])
     };
 
     let wider = shown(&["a:A", "a:B"], &["a:A", "a:B", "a:New"]);

@@ -30,7 +30,7 @@ use crate::run::plan::{Action, Guards, StackReason};
 use crate::run::queue::order;
 use crate::run::{Run, document};
 use crate::stack_plan::Retained;
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
 use crate::template::macros::MacroCheck;
@@ -164,7 +164,7 @@ pub struct StackConfig {
     /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
     pub expected_revision: Option<String>,
     /// In a rollback, the resources to which the stack goes back.
-    pub restoration: Option<Restoration>,
+    pub rollback_resources: Option<RollbackResources>,
     pub app: Option<AppMembership>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
@@ -355,8 +355,9 @@ impl DeployTask {
     /// let go of them before the second may delete any.
     pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         let leaves = |key: &RecordKey| self.stack(key).is_ok_and(|stack| stack.reason.leaves());
-        let moves_back =
-            |stack: &StackConfig| stack.restoration.as_ref().is_some_and(|restoration| restoration.has_moves);
+        let moves_back = |stack: &StackConfig| {
+            stack.rollback_resources.as_ref().is_some_and(|rollback_resources| rollback_resources.has_moves)
+        };
         let has_moves = self.requests.moves != MoveResources::default() || self.stacks.iter().any(moves_back);
         order.retain(|edge| has_moves && leaves(&edge.consumer));
         order
@@ -400,7 +401,7 @@ impl StackConfig {
             given_up: Vec::new(),
             repeated_revision: None,
             expected_revision: None,
-            restoration: None,
+            rollback_resources: None,
             app: None,
             stage: String::new(),
             unnamed_stage: None,
@@ -421,7 +422,7 @@ impl StackConfig {
         serde_json::json!(Self {
             reason,
             expiry: None,
-            restoration: None,
+            rollback_resources: None,
             depends_on: BTreeSet::new(),
             ..self.clone()
         })
@@ -429,10 +430,10 @@ impl StackConfig {
 
     /// Returns which values of parameters the deploy checks the results of macros against.
     pub const fn macro_check(&self) -> MacroCheck {
-        if self.restoration.is_some() || self.adopted.is_some() {
+        if self.rollback_resources.is_some() || self.adopted.is_some() {
             MacroCheck::Nothing
         } else if self.repeated_revision.is_some() {
-            MacroCheck::StandIns
+            MacroCheck::Placeholders
         } else {
             MacroCheck::AllValues
         }

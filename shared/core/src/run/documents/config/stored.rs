@@ -24,7 +24,7 @@ use crate::run::documents::saved_plan::{Basis, SavedPlan};
 use crate::run::plan::{ApprovedPlan, DataGuard, Guards, StackReason};
 use crate::run::queue::order::id;
 use crate::run::steps::rules::Rules;
-use crate::stack_plan::rollback::resources::Restoration;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::AppMembership;
 
 #[derive(Serialize, Deserialize)]
@@ -159,7 +159,7 @@ fn with_required_options<S: serde::Serializer>(
     all.serialize(to)
 }
 
-/// Reads the options. What decides whether a run may change or undo something is not guessed.
+/// Reads the options. What decides whether a run may change or roll back something is not guessed.
 fn required_options<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::Result<Options, D::Error> {
     let all = Map::deserialize(from)?;
     let required = ["rollback", "fail", "cfnFallback", "onExportChange", "wait", "serviceCalls"];
@@ -190,7 +190,8 @@ pub(super) struct StoredStack {
     #[serde(default, skip_serializing_if = "is_default")]
     given_up: Vec<String>,
     repeated_revision: Option<Digest>,
-    restoration: Option<Restoration>,
+    #[serde(rename = "restoration")]
+    rollback_resources: Option<RollbackResources>,
     #[serde(default, skip_serializing_if = "is_default")]
     follows: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -253,7 +254,7 @@ impl From<StoredStack> for StackConfig {
             existing: stored.existing,
             given_up: stored.given_up,
             repeated_revision: stored.repeated_revision,
-            restoration: stored.restoration,
+            rollback_resources: stored.rollback_resources,
             expected_revision: stored.ownership.expected_revision,
             app: stored.ownership.app,
             stage: stored.stage,
@@ -280,7 +281,7 @@ impl From<StackConfig> for StoredStack {
             existing: config.existing,
             given_up: config.given_up,
             repeated_revision: config.repeated_revision,
-            restoration: config.restoration,
+            rollback_resources: config.rollback_resources,
             follows: config.reason == StackReason::Follower,
             is_former: config.reason.leaves(),
             is_dependency: config.reason == StackReason::Dependency,

@@ -181,8 +181,8 @@ impl UnplannedStack {
     }
 
     /// Returns what the stack goes back to, if the run is a rollback.
-    pub const fn restoration(&self) -> Option<&stack_plan::rollback::resources::Restoration> {
-        self.stack.inputs.config.restoration.as_ref()
+    pub const fn rollback_resources(&self) -> Option<&stack_plan::rollback::resources::RollbackResources> {
+        self.stack.inputs.config.rollback_resources.as_ref()
     }
 
     /// Returns the stack with its nested stacks.
@@ -303,7 +303,7 @@ impl UnplannedStack {
         };
         planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
             && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
-            && planned.removed.is_empty()
+            && planned.deleted.is_empty()
     }
 
     /// Restores the responses that a scrub has masked. Those without a secret go into `record`, and the apply does the rest.
@@ -329,7 +329,7 @@ impl UnplannedStack {
 /// the new plan decides about them.
 pub fn before(record: &Record) -> Record {
     let mut before = record.clone();
-    export_state::take_back(&mut before);
+    export_state::republish(&mut before);
     before
 }
 

@@ -57,7 +57,7 @@ pub struct PlanDocument {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
     #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
-    pub taken_back: RetainedResources,
+    pub reused: RetainedResources,
     #[serde(default, rename = "sparedLeftovers", skip_serializing_if = "crate::input::options::is_default")]
     pub spared_leftovers: SparedLeftovers,
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
@@ -117,7 +117,7 @@ impl PlanDocument {
             untraced: plan.untraced,
             inferred: plan.inferred,
             restored_responses: plan.restored_responses,
-            taken_back: plan.taken_back,
+            reused: plan.reused,
             spared_leftovers: plan.spared_leftovers,
             moved: plan.moved_resources,
             proxy: plan.proxy,
@@ -170,7 +170,7 @@ impl PlanDocument {
             untraced: self.untraced,
             inferred: self.inferred,
             restored_responses: self.restored_responses,
-            taken_back: self.taken_back,
+            reused: self.reused,
             spared_leftovers: self.spared_leftovers,
             moved_resources: self.moved,
             proxy: self.proxy,

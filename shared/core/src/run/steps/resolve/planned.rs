@@ -6,10 +6,10 @@ use indexmap::IndexMap;
 
 use super::{PlanDocument, PlannedOutput};
 use crate::address::StackPath;
+use crate::references::deleted::DeletedResources;
 use crate::references::export_state::DroppedExports;
 use crate::references::exports::{self, Difference, OutputEntries, References, Why};
 use crate::references::imports;
-use crate::references::removed::RemovedResources;
 use crate::stack_plan::Plan;
 use crate::state::Record;
 
@@ -20,7 +20,7 @@ pub struct Planned {
     /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
     pub parts: IndexMap<StackPath, StackChanges>,
     /// The resources that the plan deletes, and that other stacks may hold.
-    pub removed: RemovedResources,
+    pub deleted: DeletedResources,
 }
 
 /// The effects of a plan on the imports and exports of one stack of the tree.
@@ -42,7 +42,7 @@ impl StackChanges {
         before: &Record,
         listing: OutputEntries,
         references: &References,
-        doomed: &RemovedResources,
+        doomed: &DeletedResources,
         reads: imports::Reads,
     ) -> Self {
         let difference = exports::difference(before, &listing, references, doomed);
@@ -65,10 +65,10 @@ impl StackChanges {
 impl Planned {
     pub fn new(plan: Plan, parts: IndexMap<StackPath, StackChanges>, record: &Record) -> Self {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
-        let removed = RemovedResources::exposed(plan.steps(), record)
+        let deleted = DeletedResources::exposed(plan.steps(), record)
             .named_by(&withdrawn)
             .inferred(&withdrawn, &plan.inferred);
-        Self { plan, parts, removed }
+        Self { plan, parts, deleted }
     }
 
     pub const fn plan(&self) -> &Plan {

@@ -10,11 +10,11 @@ use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
 use crate::name::ExportName;
 use crate::next_command::NextCommand;
+use crate::references::deleted::DeletedResources;
 use crate::references::dependents::UntracedValue;
 use crate::references::exports::{self, OutputEntries, References, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
-use crate::references::removed::RemovedResources;
 use crate::run::retired_exports::without;
 use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
@@ -30,9 +30,9 @@ impl UnplannedStack {
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
         let mut plan = self.plan_resources(&tree, imported)?;
-        let removed = RemovedResources::from_deletes(plan.steps(), &self.record);
+        let deleted = DeletedResources::from_deletes(plan.steps(), &self.record);
 
-        let mut parts = self.plan_outputs(&tree, imported, &removed, &mut plan)?;
+        let mut parts = self.plan_outputs(&tree, imported, &deleted, &mut plan)?;
         plan.publishes = self.has_to_publish(&tree, &plan, &parts);
 
         // A nested stack that the template no longer has gives up all of its exports.
@@ -40,7 +40,7 @@ impl UnplannedStack {
             let Some(before) = self.before(path) else { continue };
             let listing = OutputEntries::default();
             let references = References::default();
-            let gone = StackChanges::new(&before, listing, &references, &removed, imports::Reads::default());
+            let gone = StackChanges::new(&before, listing, &references, &deleted, imports::Reads::default());
             parts.insert(path.clone(), gone);
         }
 
@@ -58,19 +58,19 @@ impl UnplannedStack {
 
     /// Returns the steps that turn the resources on record into those of the templates.
     fn plan_resources(&self, tree: &StackTree<'_>, imported: &Imported) -> Result<Plan> {
-        let mut plan = stack_plan::build_restoring(
+        let mut plan = stack_plan::build_for_rollback(
             tree,
             &self.record,
             imported,
             &self.recreate,
-            self.restoration(),
+            self.rollback_resources(),
             self.adopted.is_some(),
         )
         .map_err(|error| self.suggest_destroy_of_new_stack(error))?;
 
         if let Some(adopted) = &self.adopted {
             stack_plan::adopt(&mut plan, &adopted.resources)?;
-            stack_plan::warn_of_remaining_resources(&mut plan, adopted);
+            stack_plan::warn_of_unadopted_resources(&mut plan, adopted);
             stack_plan::check_adoption(tree, &self.record, imported, &plan, &adopted.resources)?;
         }
         stack_plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
@@ -114,12 +114,12 @@ impl UnplannedStack {
     }
 
     /// Returns how the outputs, exports and imports of each template change, and notes in each step of the plan which
-    /// exports it puts at risk. `removed` are the resources that the plan replaces or deletes.
+    /// exports it puts at risk. `deleted` are the resources that the plan replaces or deletes.
     fn plan_outputs(
         &self,
         tree: &StackTree<'_>,
         imported: &Imported,
-        removed: &RemovedResources,
+        deleted: &DeletedResources,
         plan: &mut Plan,
     ) -> Result<IndexMap<StackPath, StackChanges>> {
         let retired = self.record.retired_exports();
@@ -145,14 +145,14 @@ impl UnplannedStack {
 
             let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
             for step in &mut plan.applies {
-                let mut exports = RemovedResources::exports_at_risk(step, &before, &references);
+                let mut exports = DeletedResources::exports_at_risk(step, &before, &references);
                 // Those that the template no longer has are withdrawn in any case.
                 exports.retain(|name| listing.export_names().any(|kept| kept == name));
                 step.exports.extend(exports);
             }
 
             let reads = self.reads_to_record(path, imported);
-            let mut changes = StackChanges::new(&before, listing, &references, removed, reads);
+            let mut changes = StackChanges::new(&before, listing, &references, deleted, reads);
             changes.set_certain(certain, plan);
             parts.insert(path.to_owned(), changes);
         }

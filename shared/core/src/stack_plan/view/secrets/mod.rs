@@ -16,7 +16,7 @@ use self::earlier::{EarlierSecrets, contains_secret};
 pub(super) use self::pieces::has_secret;
 use super::differences::Difference;
 use super::stack_view::StackView;
-use crate::stack_plan::permission_changes::RightChange;
+use crate::stack_plan::permission_changes::PermissionChange;
 use crate::stack_plan::{Operation, Phase, Plan, Step};
 use crate::state::ResourceState;
 
@@ -186,10 +186,14 @@ fn mask_resource(view: &mut StackView, id: &str, found: &EarlierSecrets) {
         }
     }
     // These changes show what the resource had before.
-    let earlier = [RightChange::NoLongerDeny, RightChange::Detach, RightChange::Unbind];
-    for right in view.rights.iter_mut().filter(|right| right.id == id && earlier.contains(&right.change)) {
-        found.mask(&mut right.what);
-        if let Some(gained) = &mut right.gained {
+    let earlier = [PermissionChange::NoLongerDeny, PermissionChange::Detach, PermissionChange::Unbind];
+    for permission in view
+        .permissions
+        .iter_mut()
+        .filter(|permission| permission.id == id && earlier.contains(&permission.change))
+    {
+        found.mask(&mut permission.what);
+        if let Some(gained) = &mut permission.gained {
             found.mask(gained);
         }
     }

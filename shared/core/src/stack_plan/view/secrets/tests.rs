@@ -9,7 +9,7 @@ use crate::references::imported::later_value;
 use crate::render::plan::{Remarks, markdown, page, report};
 use crate::run::plan::masked::mask_earlier_secrets;
 use crate::run::steps::resolve::{PlanDocument, PlannedOutput};
-use crate::stack_plan::view::{Around, Exported, Published, differences, name_imports, view};
+use crate::stack_plan::view::{Exported, Published, ViewContext, differences, name_imports, view};
 
 const REFERENCE: &str = "{{resolve:secretsmanager:db:SecretString:password}}";
 const PASSWORD: &str = "Tr0ub4dor-and-3";
@@ -48,7 +48,7 @@ fn document(plan: Plan) -> PlanDocument {
 }
 
 fn changes(before: Value, after: &Value) -> Value {
-    json!(view(&update(before, after), &Around::default()).resources[0].properties)
+    json!(view(&update(before, after), &ViewContext::default()).resources[0].properties)
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_variable_that_its_service_fetches_from_now_on_is_masked() {
         json!({ "Environment": [{ "Name": "DB", "Type": "SECRETS_MANAGER", "Value": "db" }] }),
     ] {
         let plan = update(json!({ "Containers": [before] }), &json!({ "Containers": [after] }));
-        let shown = everything(&[view(&plan, &Around::default())]);
+        let shown = everything(&[view(&plan, &ViewContext::default())]);
         assert!(!shown.contains(PASSWORD) && shown.contains("chatty"), "{shown}");
     }
 }
@@ -82,14 +82,14 @@ fn a_password_that_leaves_the_template_is_masked() {
         json!({ "SecretString": PASSWORD, "Note": "old note" }),
         &json!({ "GenerateSecretString": {} }),
     );
-    let shown = everything(&[view(&plan, &Around::default())]);
+    let shown = everything(&[view(&plan, &ViewContext::default())]);
     assert!(!shown.contains(PASSWORD) && shown.contains("oldnote"), "{shown}");
 }
 
 #[test]
 fn the_plain_text_that_a_rollback_puts_back_is_masked() {
     let plan = update(json!({ "Value": REFERENCE }), &json!({ "Value": PASSWORD }));
-    let mut views = [view(&plan, &Around::default())];
+    let mut views = [view(&plan, &ViewContext::default())];
     mask_restored_secrets(&mut views[0], &plan);
     mask_secrets(&mut views);
     assert!(!everything(&views).contains(PASSWORD));
@@ -137,8 +137,8 @@ fn statements_and_lifted_denials_are_masked() {
         for plan in
             [update(as_object(token), &as_object(REFERENCE)), update(as_text(token), &as_text(REFERENCE))]
         {
-            let views = [view(&plan, &Around::default())];
-            assert_eq!((views[0].rights.len(), views[0].resources[0].statements.len()), (1, 2));
+            let views = [view(&plan, &ViewContext::default())];
+            assert_eq!((views[0].permissions.len(), views[0].resources[0].statements.len()), (1, 2));
             assert!(!everything(&views).contains(token), "{views:?}");
         }
     }
@@ -151,7 +151,7 @@ fn parameters_outputs_and_exports_are_masked() {
         before: before.map(Value::from),
         after: after.map(Value::from),
     };
-    let around = Around {
+    let context = ViewContext {
         settings: differences(
             &json!({ "Parameters": { "One": "q1x", "List": ["q2x", "same"] }, "Tags": { "Old": "q3x" } }),
             &json!({ "Parameters": { "One": "***", "List": ["same", REFERENCE, "kept"] }, "Tags": { "New": REFERENCE } }),
@@ -162,9 +162,9 @@ fn parameters_outputs_and_exports_are_masked() {
             names: None,
             consumers: Vec::new(),
         }],
-        ..Around::default()
+        ..ViewContext::default()
     };
-    let shown = everything(&[view(&plan(Vec::new()), &around)]);
+    let shown = everything(&[view(&plan(Vec::new()), &context)]);
     assert!(["q1x", "q2x", "q3x", "q4x", "q5x"].iter().all(|value| !shown.contains(value)), "{shown}");
     assert!(shown.contains("kept"), "{shown}");
 }
@@ -175,8 +175,8 @@ fn an_import_that_turns_out_to_be_a_secret_masks_the_earlier_value() {
     let output = Published { name: "Password".to_owned(), before: None, after: Some(json!(REFERENCE)) };
     let imported = format!("({})", later_value(&producer.key, "Password"));
     let mut views = [
-        view(&producer, &Around { outputs: vec![output], ..Around::default() }),
-        view(&update(json!({ "A": PASSWORD }), &json!({ "A": imported })), &Around::default()),
+        view(&producer, &ViewContext { outputs: vec![output], ..ViewContext::default() }),
+        view(&update(json!({ "A": PASSWORD }), &json!({ "A": imported })), &ViewContext::default()),
     ];
     name_imports(&mut views);
     mask_secrets(&mut views);
@@ -260,7 +260,7 @@ proptest! {
         operation in prop::sample::select(vec![Operation::Update, Operation::Replace]),
     ) {
         let properties = |text: String, is_after: bool| {
-            let value = surroundings.iter().fold(json!(text), |value, around| around.wrap(&value, is_after));
+            let value = surroundings.iter().fold(json!(text), |value, context| context.wrap(&value, is_after));
             json!({ "Property": value })
         };
         let before = properties(texts[0].replace('#', &password), false);
@@ -271,7 +271,7 @@ proptest! {
         ]);
         let plans = [elsewhere, plan(vec![step("It", operation, Some(before), &after)])];
 
-        let mut views = plans.each_ref().map(|plan| view(plan, &Around::default()));
+        let mut views = plans.each_ref().map(|plan| view(plan, &ViewContext::default()));
         prop_assert!(!everything(&views[1..]).contains(&password), "{:?}", views);
         mask_secrets(&mut views);
         prop_assert!(!everything(&views).contains(&password), "{:?}", views);

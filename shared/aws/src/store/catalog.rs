@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// The records and locks that a listing of the prefix shows.
 #[derive(Clone, Debug, Default)]
-pub struct Estate {
+pub struct StackCatalog {
     /// The keys of the records with their `ETag`s, in order.
     pub records: Vec<(RecordKey, String)>,
     /// The stacks that are locked, with the `ETag`s of their locks.
@@ -76,7 +76,7 @@ impl RegionReferences {
     }
 }
 
-impl Estate {
+impl StackCatalog {
     /// Returns the regions that have records.
     pub fn regions(&self) -> BTreeSet<&Region> {
         self.records.iter().map(|(key, _)| &key.region).collect()
@@ -95,18 +95,18 @@ impl Estate {
 
 /// The stacks under the prefix, and what their records say about references.
 #[derive(Clone)]
-pub struct EstateStore {
+pub struct CatalogStore {
     pub(crate) aws: Rc<Aws>,
     pub(crate) settings: Rc<Settings>,
     pub(crate) state: StateBucket,
 }
 
-impl EstateStore {
+impl CatalogStore {
     /// Lists the records and locks under the prefix. Other objects are ignored.
-    pub fn list(&self) -> Pending<'_, Result<Estate>> {
+    pub fn list(&self) -> Pending<'_, Result<StackCatalog>> {
         Box::pin(async move {
             let prefix = format!("{}/", self.settings.prefix);
-            let mut estate = Estate::default();
+            let mut catalog = StackCatalog::default();
             let mut first_version = Vec::new();
             for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
                 let Some(rest) = object.key.strip_prefix(&prefix) else { continue };
@@ -122,8 +122,8 @@ impl EstateStore {
                 };
                 let Ok(key) = RecordKey::parse(stack, region) else { continue };
                 match document {
-                    "state.json" => estate.records.push((key, object.etag)),
-                    "lock.json" => estate.locks.push((key, object.etag)),
+                    "state.json" => catalog.records.push((key, object.etag)),
+                    "lock.json" => catalog.locks.push((key, object.etag)),
                     _ => {}
                 }
             }
@@ -133,11 +133,11 @@ impl EstateStore {
                     continue;
                 };
                 let key = RecordKey::new(stack, region);
-                if !estate.records.iter().any(|(other, _)| *other == key) {
-                    estate.records.push((key, etag));
+                if !catalog.records.iter().any(|(other, _)| *other == key) {
+                    catalog.records.push((key, etag));
                 }
             }
-            Ok(estate)
+            Ok(catalog)
         })
     }
 
@@ -145,8 +145,8 @@ impl EstateStore {
     /// themselves can be read instead.
     pub async fn references(&self, region: &Region) -> Option<Object> {
         let bucket = &self.settings.state_bucket;
-        let place = extract::place(&self.settings.prefix, region);
-        self.aws.store.get(bucket, &place).await.ok().flatten()
+        let object_key = extract::object_key(&self.settings.prefix, region);
+        self.aws.store.get(bucket, &object_key).await.ok().flatten()
     }
 
     /// Returns what the records of a region say about references.
@@ -241,10 +241,10 @@ impl EstateStore {
         read: &[Read],
         gone: DeletedRecords<'_>,
     ) -> Result<References> {
-        let place = extract::place(&self.settings.prefix, region);
+        let object_key = extract::object_key(&self.settings.prefix, region);
         let mut known = References::default();
         self.state
-            .change_derived(&place, async |body| {
+            .change_derived(&object_key, async |body| {
                 let found = body.and_then(|body| References::parse(body, region));
                 let mut changed = body.is_some() && found.is_none();
                 let mut references = found.unwrap_or_default();
@@ -280,12 +280,12 @@ impl EstateStore {
             return;
         }
         let region = &extracts.region;
-        let place = extract::place(&self.settings.prefix, region);
+        let object_key = extract::object_key(&self.settings.prefix, region);
         let known = extracts
             .extracts
             .iter()
             .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
         let body = extract::document(region, settings::now(), known);
-        let _ = self.state.replace_derived(&place, body, extracts.document.as_deref()).await;
+        let _ = self.state.replace_derived(&object_key, body, extracts.document.as_deref()).await;
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn hide_texts(value: &mut Value) {
     edit_texts(value, &|text| text.replace(REFERENCE.0, REFERENCE.1).chars().map(hide).collect());
 }
 
-/// Undoes [`hide_texts`]. The stand-ins have letters of both cases, so they show whether a macro has changed the case of a text.
+/// Reverses [`hide_texts`]. The placeholders have letters of both cases, so they show whether a macro has changed the case of a text.
 ///
 /// # Errors
 /// Returns `UnsupportedIntrinsic` if it has done so to a dynamic reference, whose value it cannot see.
@@ -89,42 +89,42 @@ fn replace_value(value: &mut Value, old: &Value, new: &Value) {
 
 /// The texts that stand for parameters in a change set. Where a macro has copied one, the template gets a `Ref` again.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct StandIns(Vec<StandIn>);
+pub(super) struct Placeholders(Vec<Placeholder>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct StandIn {
+struct Placeholder {
     text: String,
     parameter: String,
     is_list: bool,
 }
 
-impl StandIns {
+impl Placeholders {
     /// Returns a new text that stands for a parameter.
     pub fn add(&mut self, parameter: &str, is_list: bool) -> String {
         let text = format!("cdkdvalue{}x", self.0.len());
-        self.0.push(StandIn { text: text.clone(), parameter: parameter.to_owned(), is_list });
+        self.0.push(Placeholder { text: text.clone(), parameter: parameter.to_owned(), is_list });
         text
     }
 
     pub fn has(&self, parameter: &str) -> bool {
-        self.0.iter().any(|stand_in| stand_in.parameter == parameter)
+        self.0.iter().any(|placeholder| placeholder.parameter == parameter)
     }
 
     /// Gives all parameters texts that differ in all that macros usually look at: they are long, and have letters of both cases and
     /// separators. A list gets a second item. Returns the texts by the names of the parameters.
     pub(crate) fn respell(&mut self) -> Vec<(String, String)> {
-        for (number, stand_in) in self.0.iter_mut().enumerate() {
+        for (number, placeholder) in self.0.iter_mut().enumerate() {
             let text = format!("Other-Cdkd_Value:{number}/{}.Y", "Long".repeat(16));
-            stand_in.text = if stand_in.is_list { format!("{text},{text}2") } else { text };
+            placeholder.text = if placeholder.is_list { format!("{text},{text}2") } else { text };
         }
-        self.0.iter().map(|stand_in| (stand_in.parameter.clone(), stand_in.text.clone())).collect()
+        self.0.iter().map(|placeholder| (placeholder.parameter.clone(), placeholder.text.clone())).collect()
     }
 
     /// Adds the name and the id of the stack of the change set, which stand for those of the real one.
     pub(crate) fn with_stack(&self, name: &str, id: &str) -> Self {
         // The id contains the name, so it comes first.
-        let pseudo = [(id, "AWS::StackId"), (name, "AWS::StackName")].map(|(text, parameter)| StandIn {
+        let pseudo = [(id, "AWS::StackId"), (name, "AWS::StackName")].map(|(text, parameter)| Placeholder {
             text: text.to_owned(),
             parameter: parameter.to_owned(),
             is_list: false,
@@ -132,33 +132,31 @@ impl StandIns {
         Self(self.0.iter().cloned().chain(pseudo).collect())
     }
 
-    /// Replaces all stand-ins by references. Fails if one is a part of a key, or was changed.
+    /// Replaces all placeholders by references. Fails if one is a part of a key, or was changed.
     pub fn replace(&self, template: &mut Value) -> Result<()> {
         self.replace_in(template);
         let text = template.to_string().to_lowercase();
-        match self.0.iter().find(|stand_in| text.contains(&stand_in.text.to_lowercase())) {
+        match self.0.iter().find(|placeholder| text.contains(&placeholder.text.to_lowercase())) {
             Some(left) => Err(needed_by_macro(&left.parameter)),
             None => Ok(()),
         }
     }
 
-    /// Replaces stand-ins by real values, which are given by the names of their parameters.
+    /// Replaces placeholders by real values, which are given by the names of their parameters.
     pub(crate) fn fill_in(&self, template: &mut Value, values: &BTreeMap<String, String>) {
-        for stand_in in &self.0 {
-            let Some(value) = values.get(&stand_in.parameter) else { continue };
-            if stand_in.is_list {
-                replace_value(template, &json!([stand_in.text]), &value.split(',').collect());
+        for placeholder in &self.0 {
+            let Some(value) = values.get(&placeholder.parameter) else { continue };
+            if placeholder.is_list {
+                replace_value(template, &json!([placeholder.text]), &value.split(',').collect());
             }
-            edit_texts(template, &|text| text.replace(&stand_in.text, value));
+            edit_texts(template, &|text| text.replace(&placeholder.text, value));
         }
     }
 
     fn replace_in(&self, value: &mut Value) {
-        if let Some(list) = self
-            .0
-            .iter()
-            .find(|stand_in| stand_in.is_list && *value == stand_in.text.split(',').collect::<Value>())
-        {
+        if let Some(list) = self.0.iter().find(|placeholder| {
+            placeholder.is_list && *value == placeholder.text.split(',').collect::<Value>()
+        }) {
             *value = json!({ "Ref": list.parameter });
             return;
         }
@@ -176,8 +174,8 @@ impl StandIns {
                         |argument| if argument.is_array() { argument.get_mut(0) } else { Some(argument) },
                     )
                 {
-                    for stand_in in self.0.iter().filter(|stand_in| !stand_in.is_list) {
-                        *text = text.replace(&stand_in.text, &format!("${{{}}}", stand_in.parameter));
+                    for placeholder in self.0.iter().filter(|placeholder| !placeholder.is_list) {
+                        *text = text.replace(&placeholder.text, &format!("${{{}}}", placeholder.parameter));
                     }
                 }
                 fields.values_mut().for_each(|field| self.replace_in(field));
@@ -188,10 +186,11 @@ impl StandIns {
 
     /// Splits a text into its plain parts and references.
     fn pieces(&self, text: &str) -> Vec<Value> {
-        let mut single = self.0.iter().filter(|stand_in| !stand_in.is_list);
-        match single.find_map(|stand_in| Some((stand_in, text.split_once(&stand_in.text)?))) {
-            Some((stand_in, (before, after))) => {
-                [self.pieces(before), vec![json!({ "Ref": stand_in.parameter })], self.pieces(after)].concat()
+        let mut single = self.0.iter().filter(|placeholder| !placeholder.is_list);
+        match single.find_map(|placeholder| Some((placeholder, text.split_once(&placeholder.text)?))) {
+            Some((placeholder, (before, after))) => {
+                [self.pieces(before), vec![json!({ "Ref": placeholder.parameter })], self.pieces(after)]
+                    .concat()
             }
             None if text.is_empty() => Vec::new(),
             None => vec![json!(text)],

@@ -21,8 +21,12 @@ use crate::value::Node;
 impl UnplannedStack {
     /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
     /// exports, by the name of the export.
-    pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> view::Around {
-        let mut around = view::Around {
+    pub fn view_context(
+        &self,
+        planned: &Planned,
+        consumers: &BTreeMap<String, Vec<String>>,
+    ) -> view::ViewContext {
+        let mut view_context = view::ViewContext {
             assets: self.stack.inputs.config.templates.asset_count,
             account: Some(self.routing.account.to_string()),
             settings: self.settings(&planned.plan),
@@ -30,7 +34,7 @@ impl UnplannedStack {
             policies: self.policies(&planned.plan),
             uncertain_inputs: self.uncertain_inputs(&planned.plan),
             at_worst: self.at_worst(&planned.plan),
-            ..view::Around::default()
+            ..view::ViewContext::default()
         };
 
         for (path, part) in &planned.parts {
@@ -43,7 +47,7 @@ impl UnplannedStack {
             // exports.
             let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
             let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
-            around.outputs.extend(
+            view_context.outputs.extend(
                 names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
                     view::Published {
                         name: path.join(name).into(),
@@ -55,7 +59,7 @@ impl UnplannedStack {
 
             let exported = part.listing.export_names().map(String::from);
             let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
-            around.exports.extend(names.into_iter().map(|name| {
+            view_context.exports.extend(names.into_iter().map(|name| {
                 let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
                 let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
                 view::Exported {
@@ -74,7 +78,7 @@ impl UnplannedStack {
                 }
             }));
         }
-        around
+        view_context
     }
 
     /// Returns the settings of the stack that a plan changes.

@@ -11,7 +11,7 @@ use cdkd_core::protocol::stack_status::{failure_in, has_failed_rollback, is_busy
 use cdkd_core::provider::single_resource_stack::{self};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
 use cdkd_core::references::proxy::{self, Proxy};
-use cdkd_core::references::unadopted::{Address, Remains};
+use cdkd_core::references::unadopted::{Address, UnadoptedResources};
 use cdkd_core::resource_types::Service;
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
@@ -29,8 +29,8 @@ use crate::{settings, system};
 /// What takes the place of a request token of Cloud Control: `remains|{operation}|{type}|{address}|{mark of the call}`.
 const TOKEN: &str = "remains|";
 
-/// One remaining resource.
-pub struct RemainingResource<'a> {
+/// One unadopted resource.
+pub struct UnadoptedResource<'a> {
     pub stacks: SingleResourceStacks<'a>,
     pub address: Address<'a>,
     /// Whoever has it may read a template and send the next one.
@@ -41,7 +41,7 @@ pub struct RemainingResource<'a> {
 struct Found {
     description: Value,
     template: Value,
-    remains: Remains,
+    unadopted: UnadoptedResources,
 }
 
 impl Found {
@@ -59,7 +59,7 @@ impl Found {
 
     fn is_empty(&self) -> bool {
         proxy::is_proxy(&self.template)
-            && self.remains.is_empty()
+            && self.unadopted.is_empty()
             && Proxy::from_template(&self.template).is_empty()
     }
 }
@@ -74,7 +74,7 @@ pub struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Returns `None` unless a request token is about a remaining resource.
+    /// Returns `None` unless a request token is about an unadopted resource.
     pub fn parse(request_token: &'a str) -> Option<Self> {
         let parts: Vec<&str> = request_token.strip_prefix(TOKEN)?.split('|').collect();
         let [operation, type_name, address, mark] = parts[..] else { return None };
@@ -98,7 +98,7 @@ impl<'a> Call<'a> {
     }
 }
 
-impl RemainingResource<'_> {
+impl UnadoptedResource<'_> {
     /// Begins an update or a delete. `desired` are the properties that the resource shall have.
     pub async fn send(&self, intent: &Intent, desired: &Value) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
@@ -119,14 +119,15 @@ impl RemainingResource<'_> {
         self.address.add_probes(&mut own, &intent.used_attributes);
 
         loop {
-            let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
+            let Some(mut found) =
+                self.wait_for_proxy().await?.filter(|found| found.unadopted.has(logical_id))
             else {
                 return self.refuse(404, "NotFound", "the resource is no longer in that stack");
             };
-            if found.remains.is_written_by(logical_id, call) {
+            if found.unadopted.is_written_by(logical_id, call) {
                 return Ok(());
             }
-            found.remains.insert(logical_id, &own, call);
+            found.unadopted.insert(logical_id, &own, call);
             let Err(refusal) = self.begin(&found, intent.denies_replacement).await else { return Ok(()) };
             own = single_resource_stack::without_refused(own, &refusal.message).ok_or(refusal)?;
         }
@@ -136,17 +137,18 @@ impl RemainingResource<'_> {
     async fn take_out(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
         let mut sent = None;
-        while let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
+        while let Some(mut found) =
+            self.wait_for_proxy().await?.filter(|found| found.unadopted.has(logical_id))
         {
-            found.remains.take_out(logical_id, deletion_policy);
-            if sent.as_ref() == Some(&found.remains) {
+            found.unadopted.take_out(logical_id, deletion_policy);
+            if sent.as_ref() == Some(&found.unadopted) {
                 return self.refuse(400, "GeneralServiceException", &self.reason().await);
             }
             self.begin(&found, false).await?;
-            if !found.remains.has(logical_id) {
+            if !found.unadopted.has(logical_id) {
                 break;
             }
-            sent = Some(found.remains);
+            sent = Some(found.unadopted);
             system::sleep(Duration::from_secs(1)).await;
         }
         Ok(())
@@ -158,7 +160,7 @@ impl RemainingResource<'_> {
         let Some(found) = self.wait().await?.filter(|found| proxy::is_proxy(&found.template)) else {
             return Ok(());
         };
-        if found.remains.has_macro_for(self.address.logical_id) {
+        if found.unadopted.has_macro_for(self.address.logical_id) {
             return self.refuse(
                 400,
                 "MadeByMacro",
@@ -193,7 +195,7 @@ impl RemainingResource<'_> {
             (None, operation) => operation == Operation::Delete,
             (Some(found), Operation::Delete) => !self.exists(found).await?,
             (Some(found), _) => {
-                !found.has_failed_rollback() && found.remains.is_written_by(logical_id, call.mark)
+                !found.has_failed_rollback() && found.unadopted.is_written_by(logical_id, call.mark)
             }
         };
         if !has_succeeded {
@@ -249,10 +251,10 @@ impl RemainingResource<'_> {
         Ok(())
     }
 
-    /// Begins the update that gives the stack the remaining resources of `found`.
+    /// Begins the update that gives the stack the unadopted resources of `found`.
     async fn begin(&self, found: &Found, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
-        let template = found.remains.add_to(Proxy::from_template(&found.template).template(prefix));
+        let template = found.unadopted.add_to(Proxy::from_template(&found.template).template(prefix));
         let source = self.stacks.source(self.address.stack, &template).await?;
         let options = UpdateOptions {
             policy_during_update: denies_replacement.then_some(NO_REPLACEMENT),
@@ -329,7 +331,7 @@ impl RemainingResource<'_> {
         };
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
-        Ok(Some(Found { description, remains: Remains::from_template(&template), template }))
+        Ok(Some(Found { description, unadopted: UnadoptedResources::from_template(&template), template }))
     }
 
     /// Returns the latest events of the resource. The newest comes first.

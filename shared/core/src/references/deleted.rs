@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::exports::{Why, Withdrawal};
-use super::identities::{Remaining, contains_name};
+use super::identities::{KeptResources, contains_name};
 use crate::address::ResourceAddress;
 use crate::name::{ExportName, StackName};
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RemovedResources {
+pub struct DeletedResources {
     /// The logical ids of resource states whose resource is replaced or deleted.
     ids: BTreeSet<ResourceAddress>,
     /// The resources of those resource states, and earlier ones that still have to be deleted.
-    resources: Vec<Removed>,
+    resources: Vec<DeletedResource>,
     /// The stacks from which some of them have moved here.
     pub(super) former_stacks: BTreeSet<StackName>,
     /// The stack's own exports that name one of them now, each with its logical id.
@@ -23,34 +23,34 @@ pub struct RemovedResources {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Removed {
+struct DeletedResource {
     address: ResourceAddress,
     fingerprint: String,
     /// The texts that identify the resource.
     texts: Vec<String>,
 }
 
-impl RemovedResources {
-    /// `ids` are the resource states of the record whose resources go. `removed` are all resources that go,
+impl DeletedResources {
+    /// `ids` are the resource states of the record whose resources go. `deleted` are all resources that go,
     /// each with its logical id and its fingerprint.
     pub(crate) fn new(
         record: &Record,
         ids: BTreeSet<ResourceAddress>,
-        removed: &[(&ResourceAddress, String, &ResourceState)],
+        deleted: &[(&ResourceAddress, String, &ResourceState)],
     ) -> Self {
-        if removed.is_empty() {
+        if deleted.is_empty() {
             return Self::default();
         }
-        let remaining = Remaining::new(record, |id| ids.contains(id));
+        let kept = KeptResources::new(record, |id| ids.contains(id));
         let describe =
-            |(logical_id, fingerprint, state): &(&ResourceAddress, String, &ResourceState)| Removed {
+            |(logical_id, fingerprint, state): &(&ResourceAddress, String, &ResourceState)| DeletedResource {
                 address: (*logical_id).to_owned(),
                 fingerprint: fingerprint.clone(),
-                texts: remaining.identities(state),
+                texts: kept.identities(state),
             };
         Self {
-            resources: removed.iter().map(describe).collect(),
-            former_stacks: removed.iter().filter_map(|(.., state)| state.former_stack()).collect(),
+            resources: deleted.iter().map(describe).collect(),
+            former_stacks: deleted.iter().filter_map(|(.., state)| state.former_stack()).collect(),
             exports: BTreeMap::new(),
             ids,
         }
@@ -86,11 +86,11 @@ impl RemovedResources {
 
     /// Returns the texts that identify the resources.
     pub(crate) fn identities(&self) -> impl Iterator<Item = &str> {
-        self.resources.iter().flat_map(|removed| &removed.texts).map(String::as_str)
+        self.resources.iter().flat_map(|deleted| &deleted.texts).map(String::as_str)
     }
 
     pub(super) fn logical_ids(&self) -> impl Iterator<Item = &ResourceAddress> {
-        self.resources.iter().map(|removed| &removed.address)
+        self.resources.iter().map(|deleted| &deleted.address)
     }
 
     /// Returns the logical ids of those from which a value comes, each with the stacks through which it has come.
@@ -98,8 +98,8 @@ impl RemovedResources {
         &'r self,
         of: &'r Provenance,
     ) -> impl Iterator<Item = (&'r ResourceAddress, &'r [String])> {
-        let found = |removed: &'r Removed| {
-            Some((&removed.address, of.resources.get(&removed.fingerprint)?.as_slice()))
+        let found = |deleted: &'r DeletedResource| {
+            Some((&deleted.address, of.resources.get(&deleted.fingerprint)?.as_slice()))
         };
         self.resources.iter().filter_map(found)
     }
@@ -125,8 +125,8 @@ impl RemovedResources {
         let found = self
             .resources
             .iter()
-            .filter(move |removed| removed.texts.iter().any(|name| contains_name(text, name)));
-        found.map(|removed| &removed.address)
+            .filter(move |deleted| deleted.texts.iter().any(|name| contains_name(text, name)));
+        found.map(|deleted| &deleted.address)
     }
 
     /// Returns the fingerprints of the resources with these logical ids.
@@ -136,7 +136,7 @@ impl RemovedResources {
     ) -> impl Iterator<Item = &'r String> {
         self.resources
             .iter()
-            .filter(|removed| ids.contains(&removed.address))
-            .map(|removed| &removed.fingerprint)
+            .filter(|deleted| ids.contains(&deleted.address))
+            .map(|deleted| &deleted.fingerprint)
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::preview::Preview;
-use crate::stack_plan::permission_changes::{Right, RightChange, StatementChange};
+use crate::stack_plan::permission_changes::{PermissionChange, StatementChange, WidenedPermission};
 use crate::value::Reason;
 
 const EVERYBODY: &str = "everybody";
@@ -16,39 +16,39 @@ pub(super) struct Sentence {
 }
 
 /// Describes a permission that a plan widens.
-pub(crate) fn in_words(right: &Right) -> String {
-    let Sentence { subject, predicate } = sentence(right);
+pub(crate) fn in_words(permission: &WidenedPermission) -> String {
+    let Sentence { subject, predicate } = sentence(permission);
     format!("{subject} {predicate}")
 }
 
-pub(super) fn sentence(right: &Right) -> Sentence {
-    let content = right.new_part();
-    let name = right.name();
+pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
+    let content = permission.new_part();
+    let name = permission.name();
     let who = || {
-        let given = named(&right.who, &right.who_paths);
+        let given = named(&permission.who, &permission.who_paths);
         let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
         if who.is_empty() { name.to_owned() } else { who.join(", ") }
     };
-    let what = || format!("{}{}", statement(content), holders(right));
+    let what = || format!("{}{}", statement(content), holders(permission));
 
-    let subject = match right.change {
-        RightChange::Allow => format!("+ {}", who()),
-        RightChange::NoLongerDeny => format!("- {}", who()),
-        RightChange::Attach | RightChange::UseRole | RightChange::Grant => format!("+ {name}"),
-        RightChange::Detach | RightChange::Unbind => format!("- {name}"),
-        RightChange::LetIn | RightChange::LetOut => format!("+ {}", group(right)),
+    let subject = match permission.change {
+        PermissionChange::Allow => format!("+ {}", who()),
+        PermissionChange::NoLongerDeny => format!("- {}", who()),
+        PermissionChange::Attach | PermissionChange::UseRole | PermissionChange::Grant => format!("+ {name}"),
+        PermissionChange::Detach | PermissionChange::Unbind => format!("- {name}"),
+        PermissionChange::LetIn | PermissionChange::LetOut => format!("+ {}", group(permission)),
     };
-    let predicate = match right.change {
-        RightChange::Allow if content.is_string() => format!("gets the statement {}", text(content)),
-        RightChange::Allow => format!("may {}", what()),
-        RightChange::NoLongerDeny => format!("is no longer denied {}", what()),
-        RightChange::Attach => format!("gets the policy {}", text(content)),
-        RightChange::Detach => format!("loses the restrictions of {}", text(content)),
-        RightChange::Unbind => format!("loses the permissions boundary {}", text(content)),
-        RightChange::UseRole => format!("uses the role {}", text(content)),
-        RightChange::LetIn => format!("lets in {} from {}", traffic(content), peer(content)),
-        RightChange::LetOut => format!("lets out {} to {}", traffic(content), peer(content)),
-        RightChange::Grant => {
+    let predicate = match permission.change {
+        PermissionChange::Allow if content.is_string() => format!("gets the statement {}", text(content)),
+        PermissionChange::Allow => format!("may {}", what()),
+        PermissionChange::NoLongerDeny => format!("is no longer denied {}", what()),
+        PermissionChange::Attach => format!("gets the policy {}", text(content)),
+        PermissionChange::Detach => format!("loses the restrictions of {}", text(content)),
+        PermissionChange::Unbind => format!("loses the permissions boundary {}", text(content)),
+        PermissionChange::UseRole => format!("uses the role {}", text(content)),
+        PermissionChange::LetIn => format!("lets in {} from {}", traffic(content), peer(content)),
+        PermissionChange::LetOut => format!("lets out {} to {}", traffic(content), peer(content)),
+        PermissionChange::Grant => {
             let fields = content.as_object().into_iter().flatten();
             let fields: Vec<String> =
                 fields.map(|(name, value)| format!("{name} {}", texts(value).join(", "))).collect();
@@ -59,14 +59,17 @@ pub(super) fn sentence(right: &Right) -> Sentence {
 }
 
 /// Returns the last list in the sentence of a permission, if two permissions that differ only there can be told as one.
-pub(super) fn objects(right: &Right) -> Vec<String> {
-    let content = right.new_part();
-    match right.change {
-        RightChange::Attach => vec![text(content)],
-        RightChange::LetIn | RightChange::LetOut => vec![peer(content)],
-        RightChange::Allow if content.is_object() && content.get("NotResource").is_none() => {
-            let lists =
-                [texts(&content["SourceArn"]), texts(&content["Resource"]), resources_with_policy(right)];
+pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
+    let content = permission.new_part();
+    match permission.change {
+        PermissionChange::Attach => vec![text(content)],
+        PermissionChange::LetIn | PermissionChange::LetOut => vec![peer(content)],
+        PermissionChange::Allow if content.is_object() && content.get("NotResource").is_none() => {
+            let lists = [
+                texts(&content["SourceArn"]),
+                texts(&content["Resource"]),
+                resources_with_policy(permission),
+            ];
             lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default()
         }
         _ => Vec::new(),
@@ -80,21 +83,21 @@ fn named(names: &[Value], paths: &[Value]) -> Vec<String> {
 }
 
 /// Names the resources that have a resource policy.
-fn resources_with_policy(right: &Right) -> Vec<String> {
-    let content = right.new_part();
+fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
+    let content = permission.new_part();
     let resources = texts(&content["Resource"]).join(" ");
-    let mut holders = named(&right.on, &right.on_paths);
+    let mut holders = named(&permission.on, &permission.on_paths);
     if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
-        holders.push(right.name().to_owned());
+        holders.push(permission.name().to_owned());
     }
     holders
 }
 
 /// Adds these resources to a sentence, unless its statement names them.
-fn holders(right: &Right) -> String {
-    let content = right.new_part();
+fn holders(permission: &WidenedPermission) -> String {
+    let content = permission.new_part();
     let resources = texts(&content["Resource"]).join(" ");
-    let holders = resources_with_policy(right);
+    let holders = resources_with_policy(permission);
     let is_named = |holder: &String| resources.contains(holder.as_str());
     match resources.as_str() {
         _ if holders.iter().all(is_named) => String::new(),
@@ -104,32 +107,35 @@ fn holders(right: &Right) -> String {
 }
 
 /// Says how much a permission opens: 0 for the broadest ones.
-pub(crate) fn rank(right: &Right) -> u8 {
-    let content = right.new_part();
+pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
+    let content = permission.new_part();
     let actions = texts(&content["Action"]);
     let is_public = principals(&content["Principal"]).iter().any(|principal| principal == EVERYBODY)
         && content.get("Condition").is_none();
-    match right.change {
-        RightChange::Allow
+    match permission.change {
+        PermissionChange::Allow
             if is_public
                 || actions.iter().any(|action| action == "*")
                 || content.get("NotAction").is_some() =>
         {
             0
         }
-        RightChange::Attach
+        PermissionChange::Attach
             if ["Admin", "PowerUser", "FullAccess"].iter().any(|word| text(content).contains(word)) =>
         {
             0
         }
-        RightChange::LetIn if peer(content).ends_with("/0") => 0,
+        PermissionChange::LetIn if peer(content).ends_with("/0") => 0,
 
-        RightChange::Allow if actions.iter().any(|action| action.ends_with(":*")) => 1,
-        RightChange::NoLongerDeny | RightChange::Detach | RightChange::Unbind | RightChange::Grant => 1,
+        PermissionChange::Allow if actions.iter().any(|action| action.ends_with(":*")) => 1,
+        PermissionChange::NoLongerDeny
+        | PermissionChange::Detach
+        | PermissionChange::Unbind
+        | PermissionChange::Grant => 1,
         // Almost every function has these.
-        RightChange::Allow if content["Principal"].get("Service").is_some() => 3,
-        RightChange::Attach if text(content).contains("/service-role/") => 3,
-        RightChange::LetOut => 3,
+        PermissionChange::Allow if content["Principal"].get("Service").is_some() => 3,
+        PermissionChange::Attach if text(content).contains("/service-role/") => 3,
+        PermissionChange::LetOut => 3,
         _ => 2,
     }
 }
@@ -287,8 +293,8 @@ fn peer(rule: &Value) -> String {
 }
 
 /// Names the group that a rule opens. CDK puts a rule below the construct that asks for the connection, which may be the other side.
-fn group(right: &Right) -> String {
-    right.new_part().get("GroupId").map_or_else(|| right.name().to_owned(), |id| as_group(text(id)))
+fn group(permission: &WidenedPermission) -> String {
+    permission.new_part().get("GroupId").map_or_else(|| permission.name().to_owned(), |id| as_group(text(id)))
 }
 
 /// Calls a group that does not exist yet by its construct, and not by the attribute with its id.
@@ -336,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_is_a_sentence() {
+    fn a_permission_is_a_sentence() {
         let trust = json!({ "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" });
         let bucket = json!({
             "Principal": "*", "Action": ["s3:GetObject"], "Resource": "arn:b/*", "Condition": { "Bool": { "x": "y" } },
@@ -383,8 +389,8 @@ mod tests {
                 "+ Web lets out all traffic to ::/0",
             ),
         ];
-        for (right, expected) in table {
-            assert_eq!(in_words(&from_json(&right)), expected);
+        for (permission, expected) in table {
+            assert_eq!(in_words(&from_json(&permission)), expected);
         }
     }
 
