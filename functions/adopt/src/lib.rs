@@ -18,7 +18,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::adoption::{Survey, UNFINISHED_STACKS, how_to_roll_back, list_obstacles};
+use cdkd_core::run::adoption::survey::{Survey, UNFINISHED_STACKS, how_to_roll_back, list_obstacles};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};

@@ -19,7 +19,7 @@ use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::exports::Published;
 use cdkd_core::run::RunOperation;
-use cdkd_core::run::documents::adoption::ProbedResource;
+use cdkd_core::run::adoption::survey::ProbedResource;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::secrets::attribute_store;
 use cdkd_core::secrets::attribute_store::KeptResponse;

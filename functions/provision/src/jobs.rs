@@ -4,7 +4,7 @@ use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, RollbackExtent, Worked};
 use cdkd_core::revision::history::RunKind;
-use cdkd_core::run::documents::adoption::ProbedAttributes;
+use cdkd_core::run::adoption::survey::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::steps::abort::UnfinishedState;

@@ -10,11 +10,12 @@ use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Engine, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::plan::PlanDocument;
 use cdkd_core::run::early::EarlyPlan;
+use cdkd_core::run::stack::role;
 use cdkd_core::run::steps::apply::Done;
 use cdkd_core::run::steps::begin::note_first_ownership;
-use cdkd_core::run::steps::resolve::PlanDocument;
-use cdkd_core::run::{Document as _, Run, RunOperation, StackRef, stack_role};
+use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::timestamp::Timestamp;
 
 use crate::cancellation::while_watching;
@@ -100,14 +101,14 @@ async fn assume_role(
     let Session { invocation, key, run, found, .. } = session;
 
     if matches!(job, Job::Recover) {
-        let role = stack_role::for_recovery(&records.record, !found.open.is_empty());
+        let role = role::for_recovery(&records.record, !found.open.is_empty());
         return invocation.acting_as(role.as_ref()).await;
     }
 
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);
         let source = revisions.source(records.all_stored());
-        stack_role::for_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
+        role::for_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
     } else {
         config.deploy()?.stack(key)?.role.clone()
     };
@@ -124,7 +125,7 @@ async fn assume_role(
     let has_new_ownership =
         stack_config.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
 
-    if stack_role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
+    if role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
         records.save().await?;
     }
     Ok(acting)

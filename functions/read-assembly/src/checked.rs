@@ -15,11 +15,11 @@ use cdkd_core::run::Run;
 use cdkd_core::run::documents::assets::Upload;
 use cdkd_core::run::documents::config::{DeployTask, ResourceRequests};
 use cdkd_core::run::documents::constructs::Constructs;
-use cdkd_core::run::documents::saved_plan::SavedPlan;
-use cdkd_core::run::plan::Guards;
+use cdkd_core::run::guards::Guards;
+use cdkd_core::run::guards::rules::Rules;
+use cdkd_core::run::guards::saved_plan::SavedPlan;
 use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
 use cdkd_core::run::selection::{Records, SourceStacks};
-use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, NextCommand, Result};
 

@@ -7,7 +7,7 @@ use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
-use cdkd_core::run::documents::adoption::how_to_roll_back;
+use cdkd_core::run::adoption::survey::how_to_roll_back;
 use cdkd_core::run::selection::Records;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, NextCommand, Result};

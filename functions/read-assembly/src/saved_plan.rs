@@ -2,7 +2,7 @@
 
 use cdkd_aws::Invocation;
 use cdkd_core::Result;
-use cdkd_core::run::documents::saved_plan::{SavedPlan, requested_id};
+use cdkd_core::run::guards::saved_plan::{SavedPlan, requested_id};
 use serde_json::Value;
 
 /// Returns the complete input, and the plan from which it comes. With `only_plans`, it is that of a dry run whatever it says.

@@ -5,17 +5,17 @@ use cdkd_aws::references::View;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::render;
-use cdkd_core::run::documents::adoption;
+use cdkd_core::run::adoption::survey;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::documents::destroy_outlook::DestroyOutlook;
+use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::guards::saved_plan::SavedPlan;
 use cdkd_core::run::plan::masked::mask_earlier_secrets;
-use cdkd_core::run::plan::outlook::DestroyOutlook;
 use cdkd_core::run::plan::{StackPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::finish::{
     ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
 };
-use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::stack_plan::view::StackView;
 use cdkd_core::{Code, Error, Result};
@@ -45,7 +45,7 @@ pub(crate) async fn deploy(
 
     let survey = Box::pin(Survey::take(invocation, &view, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(survey.judge(invocation, &plan)).await;
-    let adoption = documents.read_if_written::<adoption::Survey>().await?.unwrap_or_default();
+    let adoption = documents.read_if_written::<survey::Survey>().await?.unwrap_or_default();
     let constructs = documents.constructs().await?;
     let (plan, mut objections) = plan.with_verdict(verdict, &constructs);
     objections.notices.extend(survey.notice_of_failed_reads());

@@ -1,5 +1,5 @@
 //! This module carries out the handshake with other stacks: a run writes what it is about to do into its own
-//! records before it looks at those of others. See [`cdkd_core::run::intent`].
+//! records before it looks at those of others. See [`cdkd_core::run::stack::references::intent`].
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,9 +17,11 @@ use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::StackConfig;
-use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, roll_back, withdraw_all};
+use cdkd_core::run::stack::Planned;
+use cdkd_core::run::stack::references::intent::{
+    begin_nested, destroy_intent, remove_empty_nested, roll_back, withdraw_all,
+};
 use cdkd_core::run::steps::begin::{Begun, note_first_ownership};
-use cdkd_core::run::steps::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::stack_plan::Retained;
 use cdkd_core::state::Record;

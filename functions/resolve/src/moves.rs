@@ -11,7 +11,7 @@ use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::DeployTask;
 use cdkd_core::run::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::run::stack::UnplannedStack;
 use cdkd_core::safeguard::Safeguard;
 use cdkd_core::stack_plan::Plan;
 use cdkd_core::{Code, Kind, Result};

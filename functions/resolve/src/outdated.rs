@@ -2,7 +2,7 @@
 
 use cdkd_aws::Invocation;
 use cdkd_core::Error;
-use cdkd_core::run::documents::saved_plan::changed_stack;
+use cdkd_core::run::guards::saved_plan::changed_stack;
 use cdkd_core::text::format_time;
 
 /// Adds the last run of a changed stack to an error. Without a history, the error stays as it is.

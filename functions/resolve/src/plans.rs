@@ -9,13 +9,13 @@ use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::documents::saved_plan::digest_of_records;
-use cdkd_core::run::expiring_moves;
+use cdkd_core::run::guards::saved_plan::digest_of_records;
+use cdkd_core::run::moves::expiring_stacks;
 use cdkd_core::run::plan::{
     FoundStack, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers, mark_held_by_leftovers,
     mark_recreated, qualified_names,
 };
-use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::run::stack::UnplannedStack;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Error, Result};
 
@@ -91,7 +91,7 @@ async fn plan_stacks<'c>(
     let paths = if has_names { paths(invocation, run, &stacks).await? } else { Vec::new() };
     let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
     let moves = Box::pin(moves::decide(invocation, run, view, task, &allowed, &mut stacks)).await?;
-    expiring_moves::inherit(&mut stacks, &moves.decided);
+    expiring_stacks::inherit(&mut stacks, &moves.decided);
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
     mark_held_by_leftovers(&mut stacks);

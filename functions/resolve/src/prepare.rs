@@ -19,7 +19,7 @@ use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::apply::Done;
 use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
-use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
+use cdkd_core::run::steps::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::{Document as _, Run, StackRef, early};
 use cdkd_core::{Error, Result};
 use serde::Serialize;

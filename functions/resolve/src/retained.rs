@@ -5,7 +5,7 @@ use cdkd_aws::store::owners::{Wanted, check_not_in_cloudformation, check_unowned
 use cdkd_core::error::Kind;
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::identifiers;
-use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::run::stack::UnplannedStack;
 use cdkd_core::stack_plan::Plan;
 use cdkd_core::stack_plan::rollback::resources::{Earlier, RollbackResources};
 use cdkd_core::stack_plan::rollback::retained::{

@@ -1,4 +1,4 @@
-//! Finds the exports that a run [retires](cdkd_core::run::retired_exports), or keeps retired.
+//! Finds the exports that a run [retires](cdkd_core::run::stack::references::retired_exports), or keeps retired.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,9 @@ use cdkd_core::Result;
 use cdkd_core::name::ExportName;
 use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::planned_stacks::PlannedStacks;
-use cdkd_core::run::retired_exports::{self, Candidate};
-use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::run::stack::UnplannedStack;
+use cdkd_core::run::stack::references::retired_exports;
+use cdkd_core::run::stack::references::retired_exports::Candidate;
 
 /// Tells each stack which of the exports that it gives up stay for others, and returns all of these. Without `is_asked`, only
 /// those can stay that are retired already, or that a leftover in a stack of the run imports.

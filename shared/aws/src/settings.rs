@@ -6,8 +6,8 @@ use cdkd_core::name::{Account, RecordKey, Region};
 use cdkd_core::provider::Routing;
 use cdkd_core::revision::history::KEPT_REVISIONS;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::guards::rules::Rules;
 use cdkd_core::run::queue::waves::STACKS_PER_WAVE;
-use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 

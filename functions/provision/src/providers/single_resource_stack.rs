@@ -18,7 +18,7 @@ use cdkd_core::provider::{
     Address, Intent, Open, Progress, Provider, ProviderKind, ProviderResult, Sent, Status,
 };
 use cdkd_core::references::unadopted;
-use cdkd_core::run::documents::adoption::ProbedResource;
+use cdkd_core::run::adoption::survey::ProbedResource;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
 use cdkd_core::state::{Change, ResourceState};

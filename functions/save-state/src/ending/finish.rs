@@ -10,7 +10,7 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::finish::{
     Ended, Ending, ExecutionOutput, Outcome, RunResult, StackReport, StackSummary,
 };
-use cdkd_core::run::unchanged::UnchangedStacks;
+use cdkd_core::run::steps::unchanged::UnchangedStacks;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use serde::{Deserialize, Serialize};
 

@@ -11,7 +11,7 @@ use cdkd_core::Result;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::custom_attributes::Response;
-use cdkd_core::run::documents::adoption::ProbedResource;
+use cdkd_core::run::adoption::survey::ProbedResource;
 use cdkd_core::schedule::backoff;
 use cdkd_core::secrets::attribute_store::AttributeStore;
 use cdkd_core::secrets::attribute_store::is_kept_on_suspicion;

@@ -116,7 +116,7 @@ fn the_documents_of_runs_open_whole() {
     check::<run::steps::prepare::ForeignExports>();
     check::<run::steps::prepare::Prepared>();
     check::<run::documents::progress::Progress>();
-    check::<run::steps::resolve::PlanDocument>();
+    check::<run::documents::plan::PlanDocument>();
     check::<drift::steps::Batch>();
     check::<drift::steps::BatchResult>();
     check::<drift::steps::CheckPlan>();

@@ -133,7 +133,7 @@ pub enum OnExportChange {
     #[default]
     Warn,
     Refuse,
-    /// It deploys them again ([`crate::run::followers`]).
+    /// It deploys them again ([`crate::run::stack::references::followers`]).
     Follow,
 }
 
@@ -143,7 +143,7 @@ pub enum OnExportChange {
 pub enum OnExportRemoval {
     #[default]
     Refuse,
-    /// The export stays for these stacks ([`crate::run::retired_exports`]).
+    /// The export stays for these stacks ([`crate::run::stack::references::retired_exports`]).
     Retire,
 }
 

@@ -12,7 +12,6 @@ use crate::json;
 use crate::json::strings;
 use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{End, Request, failed_call};
-use crate::protocol::rollback::pending;
 use crate::provider::ProviderKind;
 use crate::references::extract::digest;
 use crate::run::steps::apply::is_raised;
@@ -22,6 +21,7 @@ use crate::services::{self, Operation};
 use crate::stack_plan::identity::{self, Described, ResourceIdentity};
 use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
 use crate::stack_plan::removal::leftovers::needs_consent;
+use crate::stack_plan::rollback::steps::pending;
 use crate::stack_plan::{self, Step};
 use crate::state::{Change, DeletionPolicy, Origin, ProvisionedBy, ResourceState};
 

@@ -17,11 +17,11 @@ use crate::error::{Error, Result};
 use crate::name::{PhysicalId, RecordKey};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
-use crate::protocol::rollback::pending;
 use crate::provider::{self, Open, Routing};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::identity::{self, PhysicalResource, ResourceIdentity};
+use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, Record, ResourceState};
 use crate::timestamp::Timestamp;
 

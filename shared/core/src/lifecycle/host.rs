@@ -13,7 +13,7 @@ use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Entry;
 use crate::provider::{Address, Intent, Provider, ProviderKind};
 use crate::references::exports::Published;
-use crate::run::documents::adoption::ProbedResource;
+use crate::run::adoption::survey::ProbedResource;
 use crate::secrets::comparison::{Comparison, UndecidedValue};
 use crate::stack_plan::Step;
 use crate::stack_plan::identity::ResourceIdentity;

@@ -6,7 +6,7 @@
 //! | topic | here | related modules |
 //! |---|---|---|
 //! | replacing a resource after AWS has refused its update | `apply` | `stack_plan::changes::replacement` |
-//! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `protocol::rollback` |
+//! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `stack_plan::rollback` |
 //! | calls of a run that has died | `recover` | `protocol::journal`, `protocol::call` |
 //! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `services::rds_changes` |
 //! | deletes that keep failing | `leftovers` | `stack_plan::removal::leftovers`, `run::plan::held_by_leftovers` |

@@ -18,7 +18,7 @@ use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, RunInRollback};
 use crate::resource_types::facts;
 use crate::run::cancellation;
-use crate::run::intent::begin_nested;
+use crate::run::stack::references::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::safeguard::Safeguard;

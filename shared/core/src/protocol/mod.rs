@@ -4,7 +4,7 @@
 //! ([`step`]). They take and remove the [`lock`] of a stack, let an invocation enter and leave a stack
 //! ([`fence`]), do the [`handshake`] with other stacks, and make each [`call`] from its intent to its
 //! outcome. The other modules are the document of the [`journal`] and the logic for rolling back a run
-//! ([`rollback`]). How a run ends is decided in [`crate::run::steps::finish`].
+//! ([`crate::stack_plan::rollback::steps`]). How a run ends is decided in [`crate::run::steps::finish`].
 
 pub mod call;
 pub mod claim;
@@ -13,7 +13,6 @@ pub mod handshake;
 pub mod journal;
 pub mod lock;
 pub(crate) mod migration;
-pub mod rollback;
 pub mod stabilization;
 pub mod stack_events;
 

@@ -186,7 +186,8 @@ fn a_revision_is_built_from_what_an_earlier_version_has_kept() {
 #[test]
 fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
     let mut record = Record::new(&key());
-    let deleted = |record: &Record| crate::run::followers::deleted_resource(record, &revision());
+    let deleted =
+        |record: &Record| crate::run::stack::references::followers::deleted_resource(record, &revision());
     assert_eq!(deleted(&record).unwrap(), "Child");
     record.put_resource(&"Child".into(), ResourceState::new(NESTED, "child"));
     assert_eq!(deleted(&record).unwrap(), "Child~Q");

@@ -12,7 +12,7 @@
 //! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
 //! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
 //! | [`early`] | `early/` | what a new stack creates before its producers have ended |
-//! | [`steps::resolve`] | `plan.json` | the plan of a stack |
+//! | [`stack`] | `plan.json` | the plan of a stack |
 //! | [`steps::apply`] | `done/` | what happens after a resource has failed |
 //! | [`steps::stage`], [`steps::alarm_monitoring`] | `staged.json`, `interrupted.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |
 //! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
@@ -29,25 +29,15 @@ pub mod adoption;
 pub mod cancellation;
 pub mod documents;
 pub mod early;
-pub mod expiring_moves;
 pub mod expiry;
-pub mod followers;
-pub mod intent;
+pub mod guards;
 pub mod moves;
 pub mod plan;
-mod proxy_readers;
-pub mod proxy_stack;
-pub(crate) mod pruning;
 pub mod queue;
-pub mod redeploy;
-pub mod retired_exports;
-pub mod rewritten_parameters;
 pub mod rollback;
 pub mod selection;
 pub mod stack;
-pub mod stack_role;
 pub mod steps;
-pub mod unchanged;
 
 pub use crate::compatibility::planning;
 

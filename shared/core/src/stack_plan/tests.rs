@@ -11,7 +11,7 @@ use super::*;
 use crate::assets::table::AssetRedirections;
 use crate::assets::testing;
 use crate::error::{Code, Result};
-use crate::run::steps::resolve::PlanDocument;
+use crate::run::documents::plan::PlanDocument;
 use crate::secrets::placeholders;
 use crate::state::{PendingDelete, ProvisionedBy, Record};
 use crate::template::{self, DeletionPolicy, ParameterSources, PseudoParameters, Template};

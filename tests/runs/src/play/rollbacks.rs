@@ -1,6 +1,6 @@
 //! Plays rollbacks, the runs that cdkd starts by itself, and the rules of the installation.
 
-use cdkd_core::run::steps::rules::Rules;
+use cdkd_core::run::guards::rules::Rules;
 use serde_json::json;
 
 use super::{Player, tidied};

@@ -13,7 +13,7 @@ use cdkd_core::name::Region;
 use cdkd_core::protocol::stack_status::is_busy;
 use cdkd_core::references::proxy::is_proxy;
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::adoption::{ProbedAttributes, Survey};
+use cdkd_core::run::adoption::survey::{ProbedAttributes, Survey};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::secrets::attribute_store;
 use cdkd_core::template::for_cloudformation::{

@@ -10,7 +10,7 @@ use cdkd_core::assembly::{self, SelectedStack};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::documents::adoption::{UNFINISHED_STACKS, how_to_roll_back};
+use cdkd_core::run::adoption::survey::{UNFINISHED_STACKS, how_to_roll_back};
 use cdkd_core::template::for_cloudformation::texts::outside_ascii;
 use clap::Args;
 use serde_json::json;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cdkd_client::{Client, Error, ExpiredStack, Installation, Machine, Result};
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::steps::rules::can_match_stack;
+use cdkd_core::run::guards::rules::can_match_stack;
 use cdkd_core::text::{one_line, several};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, NextCommand};

@@ -11,12 +11,13 @@ use crate::lifecycle::special_types::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
-use crate::protocol::rollback::{self, RollbackStep, pending};
 use crate::provider::{Subject, choose};
 use crate::run::steps::apply::{OtherSteps, Work};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::stack_plan::rollback::resources::Earlier;
+use crate::stack_plan::rollback::steps;
+use crate::stack_plan::rollback::steps::{RollbackStep, pending};
 use crate::stack_plan::{self, Operation};
 use crate::state::tree::NESTED;
 use crate::state::{self, Change, Record, ResourceState, Taint};
@@ -43,14 +44,14 @@ impl Rollback<'_> {
 
         let before = self.earlier_states();
         let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
-        let mut steps = rollback::rollback_steps(&before, &engine.record(), &ids);
+        let mut steps = steps::rollback_steps(&before, &engine.record(), &ids);
         steps.retain(|step| match step {
             _ if !is_meant(step.logical_id()) => false,
             RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });
 
-        let needs = rollback::needs(&steps, &before, &engine.record());
+        let needs = steps::needs(&steps, &before, &engine.record());
         engine.log.plan(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
         let schedule = needs.into_iter().map(|(id, needs)| (id, needs, 1));
         let restored = engine.run(OtherSteps::GoOnRegardless, schedule, async |id| {
@@ -239,7 +240,7 @@ impl Rollback<'_> {
             self.give_up_replacement(new, is_gone, changes).await?
         };
         finish!(did.end());
-        if self.engine.resource(address).is_some_and(|now| rollback::has_changed(before, &now)) {
+        if self.engine.resource(address).is_some_and(|now| steps::has_changed(before, &now)) {
             finish!(self.restore(address, before).await?.end());
         }
         Ok(did)

@@ -11,7 +11,7 @@ use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
 use crate::provider::Fault;
 use crate::resource_types::snapshot;
-use crate::run::retired_exports;
+use crate::run::stack::references::retired_exports;
 use crate::run::steps::apply::{Work, is_raised};
 use crate::services::lambda_version::names_other_version;
 use crate::stack_plan::changes::pins::Pins;

@@ -17,7 +17,7 @@ use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::run::plan::StackReason;
 use crate::run::queue::waves::STACKS_PER_WAVE;
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::stack_plan::ownership::has_generated_id;
 use crate::stack_plan::removal::leftovers::stuck;
 use crate::stack_plan::rollback::resources::{Earlier, ResourceIdentities, identity_of, published_resources};

@@ -11,8 +11,8 @@ use crate::references::export_state::lock_of;
 use crate::references::exports::{Difference, Published};
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
+use crate::run::documents::plan::PlanDocument;
 use crate::run::plan::Deployment;
-use crate::run::steps::resolve::PlanDocument;
 use crate::run::{Document as _, StackRef, document};
 
 /// Each round adds events to the history of the execution, which has to hold those of a hundred stacks.

@@ -15,13 +15,13 @@ use crate::address::ResourceAddress;
 use crate::graph::reachable;
 use crate::json::strings;
 use crate::name::RecordKey;
-use crate::protocol::rollback::pending;
 use crate::provider::single_resource_stack::keep_id_in_stack;
 use crate::references::deleted::DeletedResources;
 use crate::references::extract::digest;
 use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
 use crate::run::steps::begin::Begun;
+use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
 /// Returns the first changes of a stack.

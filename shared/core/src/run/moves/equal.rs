@@ -14,7 +14,7 @@ use crate::provider::{self, Subject};
 use crate::references::exports::{self, OutputEntries};
 use crate::references::imported::Imported;
 use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot};
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
 use crate::services::has_existence_check;
 use crate::stack_plan::changes::snapshots;

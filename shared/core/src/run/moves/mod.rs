@@ -8,6 +8,7 @@
 
 pub mod changes;
 mod equal;
+pub mod expiring_stacks;
 pub mod former;
 pub mod mapping;
 mod owners;
@@ -37,7 +38,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
 use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::changes::snapshots::has_sources;
 use crate::stack_plan::rollback::resources::ResourceIdentities;

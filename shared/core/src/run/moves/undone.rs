@@ -67,7 +67,7 @@ fn place_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::rollback::pending;
+    use crate::stack_plan::rollback::steps::pending;
     use crate::state::{Change, ResourceState};
 
     #[test]

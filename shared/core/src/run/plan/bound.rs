@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
-use super::{Guards, StackPlan};
+use super::StackPlan;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
-use crate::run::documents::saved_plan::outdated;
+use crate::run::guards::Guards;
+use crate::run::guards::saved_plan::outdated;
 use crate::stack_plan::removal::losses::{breaks_protection, is_left_to_aws, loses_data};
 use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::Record;

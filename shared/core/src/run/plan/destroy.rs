@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::{Destruction, FormerProducers, Guards, Paths, RunPlan, StackPlan, Work};
+use super::{Destruction, FormerProducers, Paths, RunPlan, StackPlan, Work};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::run::documents::config::RunConfig;
-use crate::run::intent::destroy_intent;
+use crate::run::guards::Guards;
+use crate::run::guards::rules::Rules;
 use crate::run::moves::{Moves, reversed_moves};
-use crate::run::steps::resolve::FoundRecords;
-use crate::run::steps::rules::Rules;
+use crate::run::stack::FoundRecords;
+use crate::run::stack::references::intent::destroy_intent;
 use crate::stack_plan::{self, Retained};
 use crate::state::Record;
 use crate::state::tree::extract;

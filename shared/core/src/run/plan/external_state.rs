@@ -12,7 +12,7 @@ use crate::references::export_state::lock_of;
 use crate::references::imports::Reads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
-use crate::run::plan::outlook::{destinations, former_stacks};
+use crate::run::documents::destroy_outlook::{destinations, former_stacks};
 use crate::run::steps::alarm_monitoring::AlarmProblem;
 use crate::stack_plan::view::hotfixes::StackHotfixes;
 use crate::state::Record;

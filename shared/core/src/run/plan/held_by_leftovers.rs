@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::address::ResourceAddress;
 use crate::references::holds;
+use crate::run::stack::UnplannedStack;
 use crate::run::steps::publish::with_sources;
-use crate::run::steps::resolve::UnplannedStack;
 use crate::stack_plan::fingerprints;
 use crate::stack_plan::removal::leftovers::needs_consent;
 

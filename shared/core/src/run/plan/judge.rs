@@ -7,22 +7,21 @@ use serde_json::json;
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers};
 use super::snapshots::{StrandedSnapshot, warnings_of};
-use super::{
-    Action, ApprovedPlan, Deployment, ExternalState, Prediction, RunPlan, StackPlan, StackReason, Work,
-};
+use super::{Action, Deployment, ExternalState, Prediction, RunPlan, StackPlan, StackReason, Work};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, Task};
-use crate::run::documents::saved_plan::{check_bases, id_of};
-use crate::run::expiring_moves;
-use crate::run::plan::outlook::{unfinished_departure, unfinished_move};
+use crate::run::documents::destroy_outlook::{unfinished_departure, unfinished_move};
+use crate::run::guards::ApprovedPlan;
+use crate::run::guards::rules::{id_of_destroy, verdict};
+use crate::run::guards::saved_plan::{check_bases, id_of};
+use crate::run::moves::expiring_stacks;
 use crate::run::queue::order::id;
 use crate::run::selection::Records;
 use crate::run::steps::prepare::{PreparedStack, protection};
-use crate::run::steps::rules::{id_of_destroy, verdict};
 use crate::stack_plan::removal::losses::loses_data;
 use crate::stack_plan::values::regional_exports;
 use crate::stack_plan::view::approval;
@@ -203,7 +202,7 @@ impl Judge<'_> {
         self.verdict.refuse(plan.refusals_of_retired());
         self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
-        self.verdict.refuse(expiring_moves::refusals(&stacks, &plan.moves.decided));
+        self.verdict.refuse(expiring_stacks::refusals(&stacks, &plan.moves.decided));
     }
 
     /// Returns what the steps of a stack have to know, apart from its exports.

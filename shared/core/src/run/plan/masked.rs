@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::run::steps::resolve::PlanDocument;
+use crate::run::documents::plan::PlanDocument;
 use crate::stack_plan::view::{Plaintexts, mask_steps, mask_values};
 use crate::state::field::convert;
 

@@ -17,12 +17,10 @@ mod destroy;
 mod dry_run;
 mod external_state;
 mod feedback;
-mod guards;
 mod held_by_leftovers;
 mod judge;
 pub mod masked;
 mod names;
-pub mod outlook;
 mod owners;
 mod parameters;
 mod planner;
@@ -44,8 +42,6 @@ pub use self::dry_run::Objections;
 pub use self::external_state::RequiredReads;
 pub use self::external_state::{ExternalState, Prediction, Timing, UpdateReads};
 pub use self::feedback::PlanFeedback;
-pub use self::guards::DataGuard;
-pub use self::guards::{ApprovedPlan, Guards};
 pub use self::held_by_leftovers::mark_held_by_leftovers;
 pub use self::judge::{Refusal, Verdict, judge, judge_owners};
 pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
@@ -54,15 +50,16 @@ pub use self::planner::RunPlanner;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
 pub(crate) use self::successors::FormerProducers;
 use super::documents::config::RunConfig;
-use super::documents::saved_plan::Basis;
+use super::guards::saved_plan::Basis;
 use super::moves::Moves;
-use super::steps::resolve::{Planned, UnplannedStack};
+use super::stack::{Planned, UnplannedStack};
 use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
 use crate::protocol::handshake::StackIntent;
 use crate::references::edges::{Edge, EdgeKind, Edges};
 use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::imports::Reads;
+use crate::run::guards::Guards;
 use crate::stack_plan::Plan;
 use crate::state::Record;
 
@@ -87,7 +84,7 @@ pub enum StackReason {
     Chosen,
     /// A chosen stack needs it.
     Dependency,
-    /// It has values of other stacks of the run, and [follows](super::followers) them.
+    /// It has values of other stacks of the run, and [follows](super::stack::references::followers) them.
     Follower,
     /// The app no longer has it, and its resources move to other stacks. Its template is empty.
     MoveSource,

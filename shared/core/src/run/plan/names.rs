@@ -7,7 +7,7 @@ use crate::error::{Code, Error, Result, nearest};
 use crate::name::{RecordKey, ResourceType};
 use crate::provider::{self, Subject};
 use crate::resource_types::facts;
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::stack_plan::is_wanted_in;
 use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::state::ResourceState;

@@ -12,10 +12,10 @@ use crate::references::export_state::DroppedExports;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
 use crate::run::documents::config::RunConfig;
-use crate::run::documents::saved_plan::Basis;
+use crate::run::guards::saved_plan::Basis;
 use crate::run::moves::{Move, Moves};
-use crate::run::steps::resolve::{Planned, UnplannedStack};
-use crate::run::unchanged::Certainty;
+use crate::run::stack::{Planned, UnplannedStack};
+use crate::run::steps::unchanged::Certainty;
 
 /// A plan of a deploy that has some of its stacks so far.
 pub struct RunPlanner<'c> {
@@ -162,7 +162,7 @@ impl<'c> RunPlan<'c> {
             dropped,
             ..Self::new(
                 config,
-                super::Guards::default(),
+                crate::run::guards::Guards::default(),
                 vec![stack],
                 Moves::default(),
                 &FormerProducers::new(),

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::StackReason;
 use crate::address::ResourceAddress;
 use crate::references::exports::Why;
-use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::run::stack::{Planned, UnplannedStack};
 use crate::schema;
 use crate::stack_plan::view::{Difference, UncertainInputs, differences, unknown_values};
 use crate::stack_plan::{self, Plan, PlannedResources, view};

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::name::{LogicalId, RecordKey};
 use crate::references::edges::Extract;
 use crate::revision::Revision;
-use crate::run::followers::deleted_resource;
+use crate::run::stack::references::followers::deleted_resource;
 use crate::stack_plan::Recorded;
 use crate::stack_plan::removal::leftovers::is_called;
 use crate::state::{Record, ResourceLocation};

@@ -1,4 +1,4 @@
-//! Adds the stacks that may have to [follow](crate::run::followers) the exports and outputs of a run.
+//! Adds the stacks that may have to [follow](crate::run::stack::references::followers) the exports and outputs of a run.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::references::edges::Extract;
 use crate::revision::is_lacking;
-use crate::run::followers::Producers;
 use crate::run::plan::StackReason;
+use crate::run::stack::references::followers::Producers;
 
 /// A breadth-first search for the stacks that import or read from the stacks of a run, directly or through others.
 pub struct FollowerSearch {

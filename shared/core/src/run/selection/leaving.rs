@@ -13,7 +13,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::next_command::NextCommand;
 use crate::run::plan::StackReason;
-use crate::run::redeploy::named_revision;
+use crate::run::stack::redeploy::named_revision;
 use crate::state::Record;
 
 pub(super) struct LeavingStack {

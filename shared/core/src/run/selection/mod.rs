@@ -19,6 +19,7 @@ mod former;
 mod leaving;
 mod members;
 mod pruned;
+pub(crate) mod pruning;
 mod rollback;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Adds the stacks that a deploy [prunes](crate::run::pruning), or recognizes under new names.
+//! Adds the stacks that a deploy [prunes](crate::run::selection::pruning), or recognizes under new names.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::references::edges::Extract;
 use crate::run::plan::StackReason;
-use crate::run::pruning::Pruning;
+use crate::run::selection::pruning::Pruning;
 
 /// Returns the deployed stacks that belong to an app, and that its assembly does not have.
 pub(super) fn candidates(app: &str, selection: &Selection, references: &[Extract<'_>]) -> Vec<RecordKey> {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType};
-use crate::protocol::rollback::RollbackStep;
 use crate::run::{Document, StackRef, cancellation, document};
+use crate::stack_plan::rollback::steps::RollbackStep;
 use crate::stack_plan::{Operation, Step};
 use crate::timestamp::Timestamp;
 

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::apply::DoneStep;
-use super::resolve::PlanDocument;
 use crate::error::{Cause, Error};
 use crate::name::{RecordKey, Region, StackName};
 use crate::run::documents::config::RunConfig;
-use crate::run::plan::outlook::DestroyOutlook;
+use crate::run::documents::destroy_outlook::DestroyOutlook;
+use crate::run::documents::plan::PlanDocument;
 use crate::run::{Document, Run, RunOperation, document};
 use crate::stack_plan::Counts;
 

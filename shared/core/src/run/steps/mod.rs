@@ -12,6 +12,6 @@ pub mod prepare;
 pub mod publish;
 pub mod resolve;
 pub mod rewrite;
-pub mod rules;
 pub mod stage;
 pub mod turn;
+pub mod unchanged;

@@ -109,7 +109,7 @@ impl PreparedStack {
     /// Keeps the plan that a stack has at its turn within what was judged.
     ///
     /// # Errors
-    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_repeat`](super::resolve::UnplannedStack::check_repeat).
+    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_repeat`](crate::run::stack::UnplannedStack::check_repeat).
     pub fn enforce(&self, deployment: &mut Deployment) -> Result<()> {
         let Deployment { stack, planned } = deployment;
         stack.check_repeat(planned)?;

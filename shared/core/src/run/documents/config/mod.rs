@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use self::stored::{StoredStack, StoredTask};
-use super::saved_plan::SavedPlan;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::{Claims, DeployInput, DestroyConditions};
@@ -26,7 +25,9 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::{LogicalId, PhysicalId, RecordKey, Region, RoleArn, StackName};
 use crate::references::edges::{Edge, EdgeKind};
 use crate::revision::history::RunKind;
-use crate::run::plan::{Action, Guards, StackReason};
+use crate::run::guards::Guards;
+use crate::run::guards::saved_plan::SavedPlan;
+use crate::run::plan::{Action, StackReason};
 use crate::run::queue::order;
 use crate::run::{Run, document};
 use crate::stack_plan::Retained;
@@ -159,7 +160,7 @@ pub struct StackConfig {
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The physical or logical ids of the [leftovers](crate::stack_plan::removal::leftovers) that the stack gives up.
     pub given_up: Vec<String>,
-    /// The digest of the revision that the run [repeats](crate::run::redeploy), unless the stack comes from an app.
+    /// The digest of the revision that the run [repeats](crate::run::stack::redeploy), unless the stack comes from an app.
     pub repeated_revision: Option<Digest>,
     /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
     pub expected_revision: Option<String>,

@@ -20,10 +20,11 @@ use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{PhysicalId, RecordKey, Region, RoleArn, StackName};
 use crate::revision::history::RunKind;
-use crate::run::documents::saved_plan::{Basis, SavedPlan};
-use crate::run::plan::{ApprovedPlan, DataGuard, Guards, StackReason};
+use crate::run::guards::rules::Rules;
+use crate::run::guards::saved_plan::{Basis, SavedPlan};
+use crate::run::guards::{ApprovedPlan, DataGuard, Guards};
+use crate::run::plan::StackReason;
 use crate::run::queue::order::id;
-use crate::run::steps::rules::Rules;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::AppMembership;
 

@@ -15,7 +15,7 @@ use crate::references::dependents::UntracedValue;
 use crate::references::exports::{self, OutputEntries, References, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
-use crate::run::retired_exports::without;
+use crate::run::stack::references::retired_exports::without;
 use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
 use crate::template::macros::{Expansion, MacroCheck};

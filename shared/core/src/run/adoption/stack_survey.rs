@@ -14,7 +14,7 @@ use crate::provider::custom_attributes::is_credential;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::is_unadoptable;
 use crate::resource_types::CFN_JSON;
-use crate::run::documents::adoption::{Readings, Survey, UsedAttribute, Visibility, warning_of_missing};
+use crate::run::adoption::survey::{Readings, Survey, UsedAttribute, Visibility, warning_of_missing};
 use crate::run::plan::Deployment;
 use crate::schema::{self, PropertyPath};
 use crate::stack_plan::identity::described;

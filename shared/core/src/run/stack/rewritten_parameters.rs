@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use super::stack::StackInputs;
+use super::StackInputs;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::revision::Revision;

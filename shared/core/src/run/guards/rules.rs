@@ -9,7 +9,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
 use crate::references::abridged;
 use crate::run::Run;
-use crate::run::documents::saved_plan::id_of;
+use crate::run::guards::saved_plan::id_of;
 use crate::run::plan::Action;
 use crate::stack_plan::Plan;
 use crate::stack_plan::view::StackView;

@@ -12,7 +12,7 @@ use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
 use crate::revision::{Revision, required_resources};
-use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::run::stack::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
 use crate::state::{CfnImport, Import, OutputRead};
 use crate::state::{Provenance, Record};

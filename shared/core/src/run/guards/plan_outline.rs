@@ -9,7 +9,7 @@ use serde_json::json;
 use super::saved_plan::digest;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::stack_plan::removal::losses::loses_data;
 use crate::stack_plan::rollback::resources::identity_of;
 use crate::stack_plan::{Operation, Plan, Step};

@@ -21,7 +21,7 @@ use crate::references::imported::Imported;
 use crate::references::imports::Reads;
 use crate::references::origins;
 use crate::references::scan::Consumer;
-use crate::run::steps::resolve::{UnplannedStack, before};
+use crate::run::stack::{UnplannedStack, before};
 use crate::stack_plan::{Operation, Plan, Step, is_wanted_in};
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::StackTree;

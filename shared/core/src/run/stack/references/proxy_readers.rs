@@ -5,7 +5,7 @@ use crate::address::StackPath;
 use crate::error::Result;
 use crate::references::deleted::DeletedResources;
 use crate::references::exports::OutputEntries;
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::stack_plan::Plan;
 use crate::state::ProxySettings;
 

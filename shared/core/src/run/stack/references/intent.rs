@@ -12,8 +12,8 @@ use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::deleted::DeletedResources;
 use crate::references::export_state;
 use crate::references::imports::{Reads, RecordAction, Save, record_imports};
+use crate::run::stack::Planned;
 use crate::run::steps::begin::{Begun, note_deploy};
-use crate::run::steps::resolve::Planned;
 use crate::stack_plan::{self, Exposure, Plan, Retained};
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{self};
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
     use crate::references::exports::{Difference, Why, Withdrawal};
     use crate::references::testing::{key, producer, record, record_of};
-    use crate::run::steps::resolve::StackChanges;
+    use crate::run::stack::StackChanges;
     use crate::state::Import;
     use serde_json::json;
 

@@ -1,9 +1,15 @@
-//! `resolve` plans what a run does to a stack and its nested stacks.
+//! One stack of a run: what it is deployed from, and its plan with the effects on its imports and exports.
+//!
+//! Single resources are planned in [`crate::stack_plan`], and all stacks together in [`super::plan`]. Start with
+//! [`UnplannedStack::plan`].
 
-mod plan_document;
+mod inputs;
 mod planned;
 mod planning;
-mod response;
+pub mod redeploy;
+pub mod references;
+pub mod rewritten_parameters;
+pub mod role;
 mod unknown_values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
-pub use self::plan_document::{PlanDocument, PlannedOutput};
+pub use self::inputs::{BoundStack, PlannedStack, StackInputs};
 pub use self::planned::{Planned, StackChanges};
-pub use self::response::{Changes, Resolved};
 pub(crate) use self::unknown_values::outputs_without_values;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::AdoptedStack;
@@ -25,8 +30,7 @@ use crate::provider::Routing;
 use crate::references::{export_state, imports};
 use crate::revision::Revision;
 use crate::run::plan::StackReason;
-use crate::run::retired_exports::without;
-use crate::run::stack::{BoundStack, StackInputs};
+use crate::run::stack::references::retired_exports::without;
 use crate::stack_plan;
 use crate::stack_plan::masked_responses::{self, RestoredResponses};
 use crate::state::tree::NESTED;

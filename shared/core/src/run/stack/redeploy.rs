@@ -1,14 +1,14 @@
 //! A run can repeat the [revision](crate::revision) of a stack: for a redeploy, to revert drift, or because the stack
-//! [follows](super::followers). These checks keep it from rolling back a later deploy.
+//! [follows](super::references::followers). These checks keep it from rolling back a later deploy.
 
 use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
-use crate::run::documents::saved_plan::with_changed_stack;
+use crate::run::guards::saved_plan::with_changed_stack;
 use crate::run::plan::StackReason;
-use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::run::stack::{Planned, UnplannedStack};
 use crate::stack_plan::drift_revert::change_beyond_drift;
 use crate::stack_plan::removal::leftovers::{SparedLeftovers, stuck};
 use crate::stack_plan::{Operation, Plan, Step, deletes_in};

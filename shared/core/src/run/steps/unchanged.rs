@@ -13,10 +13,10 @@ use crate::references::export_state::lock_of;
 use crate::run::document;
 use crate::run::documents::config::StackOfLevel;
 use crate::run::queue::order::id;
+use crate::run::stack::{Planned, UnplannedStack};
 use crate::run::steps::commit::{commit, warnings};
 use crate::run::steps::finish::{Outcome, StackReport, StackSummary};
 use crate::run::steps::publish::Evaluation;
-use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{extract, stabilizing_resources};
@@ -91,7 +91,7 @@ impl Certainty {
             && stack.holds_current_values(planned)
     }
 
-    /// Takes a [follower](super::followers) out of the run, so that its values stay as they are.
+    /// Takes a [follower](crate::run::stack::references::followers) out of the run, so that its values stay as they are.
     pub fn leave_out(&mut self, key: &RecordKey) {
         self.stacks.retain(|other| other != key);
     }

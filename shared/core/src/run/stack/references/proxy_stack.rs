@@ -6,7 +6,7 @@ use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::exports::OutputEntry;
 use crate::references::origins;
 use crate::references::proxy::{self, ProxyPlan};
-use crate::run::steps::resolve::{Planned, UnplannedStack, before};
+use crate::run::stack::{Planned, UnplannedStack, before};
 use crate::stack_plan::Plan;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::template::Template;

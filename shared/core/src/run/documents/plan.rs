@@ -6,13 +6,13 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::UnplannedStack;
 use crate::address::{ResourceAddress, StackPath};
 use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::references::dependents::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
 use crate::run::document;
+use crate::run::stack::UnplannedStack;
 use crate::stack_plan::masked_responses::RestoredResponses;
 use crate::stack_plan::removal::leftovers::SparedLeftovers;
 use crate::stack_plan::rollback::retained::RetainedResources;

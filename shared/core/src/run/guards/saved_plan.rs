@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::assets::UploadVersion;
 use super::plan_outline::PlanOutline;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
@@ -18,8 +17,9 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::export_state::lock_of;
 use crate::references::resolve::FoundValue;
+use crate::run::documents::assets::UploadVersion;
 use crate::run::queue::order;
-use crate::run::steps::resolve::UnplannedStack;
+use crate::run::stack::UnplannedStack;
 use crate::stack_plan::Plan;
 
 const OTHER_RECORD: &str = "the state of the stack has changed since the plan was made";

@@ -1,4 +1,10 @@
-//! What the caller and the installation demand of a plan.
+//! What the caller and the installation demand of a plan: an approval, a saved plan, protection of data, rules and alarms.
+//!
+//! A plan is compared with these demands in [`super::plan`]. Start with [`Guards`].
+
+pub mod plan_outline;
+pub mod rules;
+pub mod saved_plan;
 
 use std::collections::BTreeMap;
 
@@ -7,8 +13,8 @@ use crate::input::options::{Approval, OnDataLoss};
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::run::documents::config::DestroyTask;
-use crate::run::documents::saved_plan::Basis;
-use crate::run::steps::rules::Rules;
+use crate::run::guards::rules::Rules;
+use crate::run::guards::saved_plan::Basis;
 
 /// The conditions on which a run may change anything.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -65,17 +71,17 @@ impl Guards {
         }
     }
 
-    pub(super) fn guards_data(&self, key: &RecordKey) -> bool {
+    pub(crate) fn guards_data(&self, key: &RecordKey) -> bool {
         // Such a rollback deletes only what its deploy has created, or was allowed to delete.
         self.data.refuses_loss || self.rules.guards_data(key)
     }
 
-    pub(super) fn needs_saved_plan(&self, key: &RecordKey) -> bool {
+    pub(crate) fn needs_saved_plan(&self, key: &RecordKey) -> bool {
         self.rules.needs_saved_plan(key)
     }
 
     /// Whether a stack may do nothing but what the plan of the run shows.
-    pub(super) fn binds_every_step(&self, key: &RecordKey) -> bool {
+    pub(crate) fn binds_every_step(&self, key: &RecordKey) -> bool {
         self.approved.is_some()
             || self.stops_to_ask
             || self.approval == Approval::AnyChange

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
-use super::{PlanDocument, PlannedOutput};
 use crate::address::StackPath;
 use crate::references::deleted::DeletedResources;
 use crate::references::export_state::DroppedExports;
 use crate::references::exports::{self, Difference, OutputEntries, References, Why};
 use crate::references::imports;
+use crate::run::documents::plan::{PlanDocument, PlannedOutput};
 use crate::stack_plan::Plan;
 use crate::state::Record;
 
