@@ -8,7 +8,7 @@ use cdkd_aws::settings;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::input::triggers::RollbackTriggers;
-use cdkd_core::run::steps::alarm_monitoring::AlarmProblem;
+use cdkd_core::run::guards::alarms::AlarmProblem;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::timestamp::Timestamp;
 

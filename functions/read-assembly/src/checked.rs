@@ -23,7 +23,7 @@ use cdkd_core::run::selection::{Records, SourceStacks};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, NextCommand, Result};
 
-use crate::adopt::Adoption;
+use crate::adoption::Adoption;
 use crate::macros::{self, Expanded};
 use crate::origin::Origin;
 use crate::templates::Templates;

@@ -4,16 +4,15 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::assembly::{SelectedStack, Selection};
-use cdkd_core::run::Run;
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::config::{RunConfig, StackOfLevel, Task};
 use cdkd_core::run::documents::constructs::Constructs;
+use cdkd_core::run::documents::first_items;
 use cdkd_core::run::guards::ApprovedPlan;
 use cdkd_core::run::guards::saved_plan::SavedPlan;
 use cdkd_core::run::plan::judge_owners;
-use cdkd_core::run::queue::order::id;
 use cdkd_core::run::selection::{RunStacks, StackSettings};
-use cdkd_core::run::steps::finish::first_items;
+use cdkd_core::run::{Run, id_in_run};
 use serde_json::Value;
 
 use crate::Response;
@@ -89,7 +88,7 @@ pub(crate) async fn write(
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: templates.stays_with_cdk_bootstrap(input, selection).await?,
         upload,
-        assets: selection.stacks.iter().map(|stack| (id(&stack.key()), stack.into())).collect(),
+        assets: selection.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.into())).collect(),
         config,
     };
     let run = Box::pin(store(invocation, run, &document, &constructs, templates_to_write)).await?;

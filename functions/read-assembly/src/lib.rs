@@ -3,7 +3,7 @@
 //! It reports everything that can be known to be wrong with the input, before anything is touched. The next step reads
 //! `assembly.json` and the templates, which are in the runs bucket under `runs/{name}/`.
 
-mod adopt;
+mod adoption;
 mod check;
 mod checked;
 mod deployed;

@@ -8,7 +8,7 @@ use cdkd_core::run::Run;
 use cdkd_core::run::queue::waves::{MOST_ADOPTED, check_size};
 use cdkd_core::run::selection::Members;
 
-use crate::adopt::{self, Adoption};
+use crate::adoption::{self, Adoption};
 use crate::rollback::{self, Rollback};
 use crate::source::StoredAssembly;
 use crate::templates::Templates;
@@ -87,7 +87,7 @@ async fn read_adopted_stacks(
     }
 
     // An earlier run may have put all stacks on record. Then CloudFormation only has to let go of them.
-    let (stacks, adoption) = adopt::read_stacks(invocation, run, input, &region).await?;
+    let (stacks, adoption) = adoption::read_stacks(invocation, run, input, &region).await?;
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
         let response = without_stacks(vec![
             "an earlier adoption has already put the stacks in the state of cdkd; this one only \

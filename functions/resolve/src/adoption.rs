@@ -14,8 +14,7 @@ use cdkd_core::run::adoption::survey::Survey;
 use cdkd_core::run::adoption::{ResourceRead, StackSurvey};
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
-use cdkd_core::run::queue::order::id;
-use cdkd_core::run::{Run, StackRef};
+use cdkd_core::run::{Run, StackRef, id_in_run};
 use cdkd_core::{Code, Error, Kind, Result, TemplateLocation};
 use serde::Serialize;
 use serde_json::Value;
@@ -99,7 +98,7 @@ impl Reader<'_> {
         obstacles: &mut Vec<Error>,
     ) -> Result<bool> {
         let key = deployment.stack.key();
-        let readings = survey.readings.remove(&id(key)).unwrap_or_default();
+        let readings = survey.readings.remove(&id_in_run(key)).unwrap_or_default();
         let Some(mut of_stack) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
         let mut is_in_time = true;
         while is_in_time {
@@ -121,7 +120,7 @@ impl Reader<'_> {
             }
         }
         obstacles.extend(of_stack.conclude(survey).err());
-        survey.readings.insert(id(key), of_stack.readings);
+        survey.readings.insert(id_in_run(key), of_stack.readings);
         Ok(is_in_time)
     }
 

@@ -8,15 +8,13 @@ use cdkd_core::render;
 use cdkd_core::run::adoption::survey;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::destroy_outlook::DestroyOutlook;
+use cdkd_core::run::documents::first_items;
 use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::documents::result::{ExecutionOutput, Outcome, RunResult, StackResult, StackSummary};
 use cdkd_core::run::guards::saved_plan::SavedPlan;
 use cdkd_core::run::plan::masked::mask_earlier_secrets;
 use cdkd_core::run::plan::{StackPlan, Timing};
-use cdkd_core::run::queue::order::id;
-use cdkd_core::run::steps::finish::{
-    ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
-};
-use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::run::{Document as _, Run, StackRef, id_in_run};
 use cdkd_core::stack_plan::view::StackView;
 use cdkd_core::{Code, Error, Result};
 
@@ -53,7 +51,7 @@ pub(crate) async fn deploy(
     let mut plan_id = None;
     if let Some(mut saved) = task.to_save.clone() {
         let bases = plan.bases(&survey.external_state());
-        saved.stacks = bases.into_iter().map(|(key, basis)| (id(&key), basis)).collect();
+        saved.stacks = bases.into_iter().map(|(key, basis)| (id_in_run(&key), basis)).collect();
         plan_id = Some(save(invocation, &saved).await?);
     }
 

@@ -2,9 +2,10 @@
 
 use cdkd_aws::Invocation;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::early_start::EarlyStart;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::documents::plan::PlanDocument;
-use cdkd_core::run::early::{EarlyPlan, EarlyStart, Producers};
+use cdkd_core::run::early::{EarlyPlan, Producers};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};

@@ -16,12 +16,13 @@ use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::planned_stacks::PlannedStacks;
+use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::StackConfig;
 use cdkd_core::run::stack::Planned;
 use cdkd_core::run::stack::references::intent::{
     begin_nested, destroy_intent, remove_empty_nested, roll_back, withdraw_all,
 };
-use cdkd_core::run::steps::begin::{Begun, note_first_ownership};
+use cdkd_core::run::steps::begin::note_first_ownership;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::stack_plan::Retained;
 use cdkd_core::state::Record;

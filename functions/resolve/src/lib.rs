@@ -39,7 +39,7 @@ use cdkd_aws::edge::large_runs::with_wave_queue;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::Result;
-use cdkd_core::run::steps::finish::ExecutionOutput;
+use cdkd_core::run::documents::result::ExecutionOutput;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -9,7 +9,6 @@ use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::guards::saved_plan::digest_of_records;
 use cdkd_core::run::moves::expiring_stacks;
 use cdkd_core::run::plan::{
     FoundStack, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers, mark_held_by_leftovers,
@@ -85,7 +84,7 @@ async fn plan_stacks<'c>(
     let task = config.deploy()?;
     let mut digests = BTreeMap::new();
     if task.guards.approved.is_some() || task.to_save.is_some() {
-        digests.extend(stacks.iter().map(|stack| (stack.key().clone(), digest_of_records(stack))));
+        digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
     }
     let has_names = run.dry_run || task.needs_preparing();
     let paths = if has_names { paths(invocation, run, &stacks).await? } else { Vec::new() };

@@ -13,14 +13,13 @@ use cdkd_core::revision::history::Before;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
+use cdkd_core::run::documents::done::Done;
 use cdkd_core::run::documents::history::StoredEntry;
-use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
-use cdkd_core::run::queue::order::id;
-use cdkd_core::run::steps::apply::Done;
-use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
-use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
-use cdkd_core::run::steps::unchanged::{Certainty, UnchangedStacks, idle_commit};
-use cdkd_core::run::{Document as _, Run, StackRef, early};
+use cdkd_core::run::documents::result::{Outcome, StackReport, StackSummary};
+use cdkd_core::run::plan::{Certainty, Deployment, PreparedStack, RunPlan, Timing};
+use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::steps::unchanged::{UnchangedStacks, idle_commit};
+use cdkd_core::run::{Document as _, Run, StackRef, early, id_in_run};
 use cdkd_core::{Error, Result};
 use serde::Serialize;
 
@@ -85,7 +84,7 @@ pub(crate) async fn deploy(
 
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
-        prepared.entry(id(&summary.key())).or_default().unchanged = true;
+        prepared.entry(id_in_run(&summary.key())).or_default().unchanged = true;
     }
 
     // A stack that is as the app wants it has no commit, which would note the success.
@@ -128,7 +127,11 @@ pub(crate) async fn deploy(
         early,
         watches: watched_since.is_some(),
         moves: Some(prepared.moves.len()).filter(|count| *count > 0),
-        needs: unchanged.bypass(&config.levels).into_iter().map(|(key, needs)| (id(&key), needs)).collect(),
+        needs: unchanged
+            .bypass(&config.levels)
+            .into_iter()
+            .map(|(key, needs)| (id_in_run(&key), needs))
+            .collect(),
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
     })
 }
@@ -228,7 +231,7 @@ pub(crate) async fn destroy(
 
     let mut prepared_stacks = BTreeMap::new();
     for (key, HandshakeResult { warnings, .. }) in keys.iter().zip(results.await?) {
-        prepared_stacks.insert(id(key), PreparedStack { warnings, ..PreparedStack::default() });
+        prepared_stacks.insert(id_in_run(key), PreparedStack { warnings, ..PreparedStack::default() });
     }
     let prepared = Prepared::new(&run.execution, &DroppedExports::new(), prepared_stacks);
 

@@ -9,11 +9,13 @@ use cdkd_core::assembly::description::AdoptedStack;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::imported::Imported;
+use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::plan::Paths;
 use cdkd_core::run::stack::redeploy::{check_is_deployed, check_is_expected};
-use cdkd_core::run::stack::{DeployedTemplates, FoundRecords, Planned, UnplannedStack, rewritten_parameters};
-use cdkd_core::run::steps::begin::{Begun, note_deploy};
+use cdkd_core::run::stack::{
+    DeployedTemplates, FoundRecords, Planned, UnplannedStack, note_deploy, rewritten_parameters,
+};
 use cdkd_core::run::steps::turn::AccountFacts;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::stack_id::placeholder_stack_id;

@@ -10,12 +10,12 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::single_resource_stack;
 use cdkd_core::references::scan::Scan;
+use cdkd_core::run::guards::alarms::AlarmProblem;
 use cdkd_core::run::guards::rules::review_request;
 use cdkd_core::run::plan::{
     DoomedResource, ExternalState, Paths, Prediction, RunPlan, SharedWithCloudFormation, Timing, UpdateReads,
     Verdict, judge,
 };
-use cdkd_core::run::steps::alarm_monitoring::AlarmProblem;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Error, Kind, Result};

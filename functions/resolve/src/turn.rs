@@ -10,14 +10,13 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::documents::plan::PlanDocument;
-use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
-use cdkd_core::run::queue::order::id;
+use cdkd_core::run::plan::{Deployment, PreparedStack, RunPlan, Timing};
 use cdkd_core::run::steps::abort::UnfinishedState;
-use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
+use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::Resolved;
 use cdkd_core::run::steps::stage::Staged;
 use cdkd_core::run::steps::turn::plan_destroy;
-use cdkd_core::run::{Document as _, Run, StackRef, cancellation};
+use cdkd_core::run::{Document as _, Run, StackRef, cancellation, id_in_run};
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 
@@ -163,7 +162,7 @@ async fn judge_alone(invocation: &Invocation, plan: RunPlan<'_>) -> Result<(Depl
 
     let lost = || Error::new(Code::InternalError, "the plan of this deploy has no stack");
     let deployment = plan.into_deployments().next().ok_or_else(lost)?;
-    let prepared = verdict.stacks.remove(&id(deployment.stack.key())).unwrap_or_default();
+    let prepared = verdict.stacks.remove(&id_in_run(deployment.stack.key())).unwrap_or_default();
     Ok((deployment, prepared))
 }
 

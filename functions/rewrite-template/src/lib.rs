@@ -15,7 +15,7 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets};
 use cdkd_core::run::documents::config::{RunConfig, StackConfig, Task};
-use cdkd_core::run::steps::finish::first_items;
+use cdkd_core::run::documents::first_items;
 use cdkd_core::run::steps::rewrite::{AssetStorages, OwnStorage, rewrite, stacks_to_redirect};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;

@@ -10,7 +10,7 @@ use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::Code;
 use cdkd_core::error::{Cause, DIAGNOSIS};
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::steps::finish::StackResult;
+use cdkd_core::run::documents::result::StackResult;
 use cdkd_http::{Failure, chain};
 use serde_json::{Map, Value};
 

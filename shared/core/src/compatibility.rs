@@ -30,8 +30,7 @@ pub mod plan {
 
 /// The earlier paths of [`crate::run::rollback`], which has the argument of `Client::before_last_deploy`.
 pub mod planning {
-    pub use crate::run::rollback;
-    pub use crate::run::rollback as going_back;
+    pub use crate::run::{rollback, rollback as going_back};
 }
 
 impl Digest {
@@ -76,6 +75,16 @@ impl EntryKey {
     pub fn place(&self, stack: &RecordKey, prefix: &str) -> String {
         self.object_key(stack, prefix)
     }
+}
+
+/// The types that the client's signatures have from [`crate::run::steps::finish`].
+pub mod finish {
+    pub use crate::run::documents::result::{Outcome, StackReport, StackResult, StackSummary};
+}
+
+/// The types that the fields of those have from [`crate::run::steps::apply`].
+pub mod apply {
+    pub use crate::run::documents::done::{DoneStep, Work};
 }
 
 impl ResourceState {

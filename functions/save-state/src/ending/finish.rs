@@ -7,9 +7,10 @@ use cdkd_core::Result;
 use cdkd_core::error::Cause;
 use cdkd_core::render::timeline;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::steps::finish::{
-    Ended, Ending, ExecutionOutput, Outcome, RunResult, StackReport, StackSummary,
+use cdkd_core::run::documents::result::{
+    Ended, ExecutionOutput, Outcome, RunResult, StackReport, StackSummary,
 };
+use cdkd_core::run::steps::finish::Ending;
 use cdkd_core::run::steps::unchanged::UnchangedStacks;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use serde::{Deserialize, Serialize};

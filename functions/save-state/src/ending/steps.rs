@@ -5,8 +5,8 @@ use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::steps::apply::{Done, DoneStep};
-use cdkd_core::run::steps::finish::StackReport;
+use cdkd_core::run::documents::done::{Done, DoneStep};
+use cdkd_core::run::documents::result::StackReport;
 
 use crate::AT_ONCE;
 

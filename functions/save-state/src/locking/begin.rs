@@ -12,13 +12,13 @@ use cdkd_core::input::options::LockTimeout;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::{Edge, Edges, Extract};
+use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::{RunConfig, StackConfig, StackOfLevel};
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
-use cdkd_core::run::queue::order::{self, Uses};
+use cdkd_core::run::queue::order::Uses;
 use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
-use cdkd_core::run::steps::begin::Begun;
-use cdkd_core::run::{Run, RunOperation, StackRef};
+use cdkd_core::run::{Run, RunOperation, StackRef, id_in_run};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_id::new_stack_id;
 use cdkd_core::state::tree::NESTED;
@@ -157,7 +157,7 @@ async fn begin_deploy(
         stack.documents.extend(earlier_documents.remove(&key).unwrap_or_default());
 
         let (users, rank) = order.users_and_rank(&key);
-        let users = users.into_iter().map(order::id).collect();
+        let users = users.into_iter().map(id_in_run).collect();
         stacks.push(StackResponse { r#ref: stack, rank: Some(rank), users: Some(users) });
     }
     Ok(BeginResponse {

@@ -5,9 +5,8 @@
 
 use cdkd_aws::Invocation;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::queue::order::id;
 use cdkd_core::run::queue::turn::Phase;
-use cdkd_core::run::{Run, StackRef};
+use cdkd_core::run::{Run, StackRef, id_in_run};
 use cdkd_core::{Error, Result};
 use serde::Deserialize;
 
@@ -32,7 +31,8 @@ pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -
     later.retain(|other| config.before(other).contains(&stack.key()));
     let started = Error::collect(each(&later, |key| documents.has_started_early(key)).await)?;
     // A stack that has not started may be waiting for the place that this one has among the concurrent stacks.
-    let after = later.iter().zip(started).filter(|(_, has_started)| *has_started).map(|(key, _)| id(key));
+    let after =
+        later.iter().zip(started).filter(|(_, has_started)| *has_started).map(|(key, _)| id_in_run(key));
     wait(WaitPayload { run, stack, phase: Phase::Undo, after: after.collect(), token }, invocation).await
 }
 
@@ -42,6 +42,6 @@ pub(crate) async fn signal_producers(invocation: &Invocation, run: &Run, stack: 
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     // The record is written before the first call, and deleted only when no resource and no open call is left.
     let is_gone = invocation.state.records().tree(&key, &[]).await?.merged().is_none();
-    let turn = Turn { phase: Phase::Undo, followers: config.before(&key).iter().map(id).collect() };
+    let turn = Turn { phase: Phase::Undo, followers: config.before(&key).iter().map(id_in_run).collect() };
     turn.signal(invocation, run, stack, is_gone).await
 }

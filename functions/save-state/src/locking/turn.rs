@@ -3,9 +3,8 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::queue::order::id;
 use cdkd_core::run::queue::turn::{Phase, Signal, Waiter, may_go};
-use cdkd_core::run::{Document, Run, StackRef};
+use cdkd_core::run::{Document, Run, StackRef, id_in_run};
 use cdkd_core::{Error, Result};
 use serde::Deserialize;
 use serde_json::json;
@@ -62,7 +61,7 @@ impl Turn {
             return Ok(());
         }
         let documents = invocation.runs.documents(run);
-        let own = &id(&stack.key());
+        let own = &id_in_run(&stack.key());
         let signal = Signal { execution: run.execution.clone(), succeeded };
         documents.write_named(stack, &self.phase.name::<Signal>(), &signal).await?;
         let woken = each(&self.followers, |follower| async move {

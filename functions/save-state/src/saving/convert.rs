@@ -4,7 +4,7 @@ use cdkd_aws::store::stack::{lock_owner, take_lock, unlock_stack};
 use cdkd_aws::store::{Condition, Written};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::steps::finish::{Outcome, StackSummary};
+use cdkd_core::run::documents::result::{Outcome, StackSummary};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::conversion;
 use cdkd_core::{Code, Error, Result};

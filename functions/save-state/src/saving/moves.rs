@@ -3,12 +3,13 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::alarms::RolledBackStack;
+use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::plan::PlanDocument;
 use cdkd_core::run::moves::expiring_stacks::note_inherited;
 use cdkd_core::run::moves::{Move, changes};
-use cdkd_core::run::steps::alarm_monitoring::RolledBackStack;
-use cdkd_core::run::steps::begin::{Begun, note_first_deploy};
+use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Error, Result};

@@ -2,8 +2,8 @@
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
+use cdkd_core::run::documents::alarms::RolledBackStack;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::steps::alarm_monitoring::RolledBackStack;
 use cdkd_core::run::steps::stage::{self, Staged};
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Result};

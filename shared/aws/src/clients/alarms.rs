@@ -5,7 +5,7 @@
 use cdkd_core::Result;
 use cdkd_core::input::triggers::{RollbackTriggers, alarm_of};
 use cdkd_core::name::Region;
-use cdkd_core::run::steps::alarm_monitoring::AlarmProblem;
+use cdkd_core::run::guards::alarms::AlarmProblem;
 use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 

@@ -6,7 +6,8 @@ use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::early::{EarlyPlan, EarlyStart, EarlyValues, ProducerStatus, Producers};
+use cdkd_core::run::documents::early_start::EarlyStart;
+use cdkd_core::run::early::{EarlyPlan, EarlyValues, ProducerStatus, Producers};
 use cdkd_core::run::queue::turn::{Phase, Signal};
 
 use super::run::RunDocuments;

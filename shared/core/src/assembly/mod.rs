@@ -23,6 +23,7 @@ pub mod stack_policy;
 pub mod stack_role;
 pub mod stacks;
 pub mod templates;
+pub mod upload_version;
 
 #[cfg(test)]
 pub(crate) mod testing;

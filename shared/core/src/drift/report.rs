@@ -13,7 +13,7 @@ use crate::input::with_warnings;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::next_command::NextCommand;
 use crate::references::abridged;
-use crate::run::steps::finish::first_items;
+use crate::run::documents::first_items;
 use crate::stack_plan::live::compare::{Difference, Differences};
 use crate::stack_plan::live::shown::HIDDEN;
 use crate::text::{one_line, several};

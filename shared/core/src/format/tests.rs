@@ -104,15 +104,15 @@ fn the_documents_of_runs_open_whole() {
             survives(&fixture["document"].to_string(), |body| D::decode(body).expect(D::NAME).encode());
         }
     }
-    check::<run::steps::apply::Done>();
+    check::<run::documents::done::Done>();
     check::<run::documents::assembly::AssemblyDocument>();
     check::<run::documents::assets::StackAssets>();
     check::<run::documents::assets::UnpublishedAssets>();
-    check::<run::steps::begin::Begun>();
+    check::<run::documents::begun::Begun>();
     check::<run::steps::clean_up::HeldExportsWithdrawn>();
     check::<run::documents::config::RunConfig>();
-    check::<run::steps::finish::Ended>();
-    check::<run::steps::finish::RunResult>();
+    check::<run::documents::result::Ended>();
+    check::<run::documents::result::RunResult>();
     check::<run::steps::prepare::ForeignExports>();
     check::<run::steps::prepare::Prepared>();
     check::<run::documents::progress::Progress>();

@@ -20,7 +20,7 @@ use crate::protocol::call::{End, attributes};
 use crate::provider::{Fault, Subject, choose, schema_of};
 use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};
-use crate::run::steps::apply::Work;
+use crate::run::documents::done::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;

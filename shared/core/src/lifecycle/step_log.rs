@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::engine::Engine;
 use crate::address::ResourceAddress;
 use crate::provider::{Intent, custom};
+use crate::run::documents::done::{DoneStep, PlannedStep, Work};
 use crate::run::documents::progress::Progress;
-use crate::run::steps::apply::{DoneStep, PlannedStep, Work};
 use crate::schedule::Schedule;
 use crate::timestamp::{Timestamp, millis};
 

@@ -10,7 +10,8 @@ use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::provider::ProviderKind;
-use crate::run::steps::apply::{OtherSteps, Work, error_of_steps, is_raised};
+use crate::run::documents::done::Work;
+use crate::run::steps::apply::{OtherSteps, error_of_steps, is_raised};
 use crate::schedule::{Needs, Schedule};
 
 /// The largest number of steps that run at the same time. Most of its time, a step waits for AWS. Those whose

@@ -3,8 +3,8 @@
 //! Most of it consists of machines, which decide step by step and leave the requests to their callers
 //! ([`step`]). They take and remove the [`lock`] of a stack, let an invocation enter and leave a stack
 //! ([`fence`]), do the [`handshake`] with other stacks, and make each [`call`] from its intent to its
-//! outcome. The other modules are the document of the [`journal`] and the logic for rolling back a run
-//! ([`crate::stack_plan::rollback::steps`]). How a run ends is decided in [`crate::run::steps::finish`].
+//! outcome. The [`journal`] is the document that they write. The steps that roll a run back are planned in
+//! [`crate::stack_plan::rollback::steps`]. How a run ends is decided in [`crate::run::steps::finish`].
 
 pub mod call;
 pub mod claim;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::error::{Cause, Code};
 use crate::name::RecordKey;
 use crate::revision::lost::LostRecord;
-use crate::run::steps::finish::Outcome;
+use crate::run::documents::result::Outcome;
 use crate::run::{Run, RunOperation};
 
 /// The most characters that a title may have, and the most that a description should have to be shown whole.

@@ -9,8 +9,8 @@ use serde_with::VecSkipError;
 
 use crate::address::ResourceAddress;
 use crate::error::Cause;
-use crate::run::steps::apply::Work;
-use crate::run::steps::finish::{Outcome, StackResult};
+use crate::run::documents::done::Work;
+use crate::run::documents::result::{Outcome, StackResult};
 use crate::stack_plan::view::StackView;
 use crate::state::field::or_default;
 use crate::text::listed;

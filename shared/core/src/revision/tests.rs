@@ -154,7 +154,7 @@ fn e50_a_stack_that_is_taken_over_has_no_revision() {
 
         let mut attempted = bucket.overwrite("", |record| record["deploy"] = Value::Null);
         assert_eq!(attempted.refusal(), Code::StackNotFound);
-        attempted.change(|records| crate::run::steps::begin::note_deploy(&mut records.record, true, "id"));
+        attempted.change(|records| crate::run::stack::note_deploy(&mut records.record, true, "id"));
         assert_eq!(attempted.refusal(), Code::StackNotFound);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::steps::finish::{Outcome, StackSummary};
+use super::documents::result::{Outcome, StackSummary};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::timestamp::Timestamp;

@@ -31,8 +31,10 @@ pub mod documents;
 pub mod early;
 pub mod expiry;
 pub mod guards;
+mod history;
 pub mod moves;
 pub mod plan;
+mod purpose;
 pub mod queue;
 pub mod rollback;
 pub mod selection;
@@ -45,6 +47,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::purpose::{Action, StackReason};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::format::Unreadable;
@@ -90,6 +93,11 @@ pub struct Run {
     /// documents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub documents: BTreeMap<String, Digest>,
+}
+
+/// Returns the id of a stack within a run: `name/region`.
+pub fn id_in_run(key: &RecordKey) -> String {
+    format!("{}/{}", key.stack, key.region)
 }
 
 /// The stack that a function works on.

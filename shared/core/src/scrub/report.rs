@@ -16,7 +16,7 @@ use crate::input::with_warnings;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::abridged;
-use crate::run::steps::finish::first_items;
+use crate::run::documents::first_items;
 use crate::stack_plan::dependencies_first;
 use crate::text::{format_time, several};
 use crate::timestamp::Timestamp;

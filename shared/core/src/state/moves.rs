@@ -140,6 +140,12 @@ impl Record {
         self.resource_states().filter(|(_, state)| !state.own().arrival.is_absent()).map(|(id, _)| id)
     }
 
+    /// Returns the other stacks in the moves of this one that are not finished.
+    pub fn move_partners(&self) -> Vec<StackName> {
+        let arrivals = self.arrived_resources().filter_map(|id| Some(self.view(id)?.arrival()?.from.stack));
+        self.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
+    }
+
     pub fn has_unfinished_moves(&self) -> bool {
         self.arrived_resources().next().is_some() || !self.departures().is_empty()
     }

@@ -4,12 +4,13 @@
 //! one lock and one journal. So in memory their resource states and pending deletes are in the record of the root, under their
 //! [addresses](crate::address). All other fields, such as outputs, exports and imports, stay in the record of their stack.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use indexmap::IndexMap;
 
 use super::{Deploy, PendingDelete, Record, ResourceState};
 use crate::address::{ResourceAddress, StackPath};
+use crate::graph::reachable;
 use crate::name::RecordKey;
 
 /// The resource type of a nested stack.
@@ -206,6 +207,18 @@ fn seen_from_own_stack(state: &ResourceState, path: &StackPath) -> ResourceState
         state.set_dependencies(&dependencies);
     }
     state
+}
+
+/// Returns these ids, those of the nested stacks around them, and those of all that they were built on.
+pub(crate) fn with_sources(
+    record: &Record,
+    ids: impl IntoIterator<Item = ResourceAddress>,
+) -> BTreeSet<ResourceAddress> {
+    let sources = |address: &ResourceAddress| {
+        let needs = record.view(address).into_iter().flat_map(ResourceState::depends_on);
+        needs.cloned().chain(address.ancestors()).collect()
+    };
+    reachable(ids, sources).into_iter().collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::{DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss};
-use cdkd_core::run::steps::finish::{Outcome, StackResult};
+use cdkd_core::run::documents::result::{Outcome, StackResult};
 use cdkd_core::stack_plan::view::approval;
 use cdkd_core::{Code, NextCommand};
 use serde_json::json;

@@ -12,7 +12,7 @@ use cdkd_core::references::export_state::lock_of;
 use cdkd_core::render::plan::security;
 use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::documents::constructs::Constructs;
-use cdkd_core::run::queue::order;
+use cdkd_core::run::id_in_run;
 use cdkd_core::stack_plan::removal::losses::deletes_data;
 use cdkd_core::stack_plan::view::{ViewContext, view};
 use cdkd_core::stack_plan::{self, Retained};
@@ -657,7 +657,7 @@ fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) ->
 fn constructs_of(resources: &[DeployedResource]) -> Constructs {
     let mut constructs = Constructs::default();
     for (resource, path) in resources.iter().filter_map(|resource| Some((resource, resource.path.clone()?))) {
-        let of_stack = constructs.stacks.entry(order::id(&resource.stack)).or_default();
+        let of_stack = constructs.stacks.entry(id_in_run(&resource.stack)).or_default();
         of_stack.insert(resource.address().clone(), Construct { path, source: None });
     }
     constructs

@@ -3,7 +3,7 @@
 use cdkd_client::Error;
 use cdkd_core::error::Cause;
 use cdkd_core::name::Account;
-use cdkd_core::run::steps::finish::Outcome;
+use cdkd_core::run::documents::result::Outcome;
 use serde_json::{Map, Value, json};
 
 use crate::deploy::accounts::Results;

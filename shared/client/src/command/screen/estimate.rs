@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::render::result::ResultView;
+use cdkd_core::run::documents::done::Work;
 use cdkd_core::run::documents::progress::Progress;
-use cdkd_core::run::steps::apply::Work;
 use cdkd_core::stack_plan::typical_seconds;
 use cdkd_core::timestamp::Timestamp;
 

@@ -5,9 +5,9 @@ use std::io::IsTerminal as _;
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::arn::execution_name;
 use cdkd_core::run::Document as _;
+use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::StackOfLevel;
 use cdkd_core::run::queue::line::WaitNotice;
-use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::{Code, NextCommand};
 
 use crate::screen::follow::{folder_of, stacks_of_run};

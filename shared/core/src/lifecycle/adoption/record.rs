@@ -17,7 +17,7 @@ use crate::references::unadopted::handler_properties;
 use crate::resource_types::OnDemand;
 use crate::resource_types::{CFN_JSON, facts};
 use crate::run::adoption::survey::{ProbedAttributes, ProbedResource, warning_of_missing};
-use crate::run::steps::apply::Work;
+use crate::run::documents::done::Work;
 use crate::schema;
 use crate::secrets::attribute_store::is_kept;
 use crate::secrets::chance::KnownTexts;

@@ -6,8 +6,8 @@ use crate::lifecycle::engine::{Engine, RecordedResource};
 use crate::lifecycle::steps::StepEnd;
 use crate::name::{RecordKey, StackName};
 use crate::resource_types::facts;
+use crate::run::documents::done::Work;
 use crate::run::moves::old_id_in_use;
-use crate::run::steps::apply::Work;
 use crate::state::{Record, ResourceLocation, ResourceState};
 
 impl Engine<'_> {

@@ -11,7 +11,7 @@ use crate::lifecycle::steps::StepEnd;
 use crate::protocol::call::End;
 use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
-use crate::run::steps::apply::Work;
+use crate::run::documents::done::Work;
 use crate::stack_plan::removal::companions::deleted_target;
 use crate::stack_plan::rollback::steps::pending;
 use crate::stack_plan::{self, Operation, Step};

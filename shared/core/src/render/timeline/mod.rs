@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 
 use crate::graph::reachable;
 use crate::run::documents::config::StackOfLevel;
-use crate::run::queue::order::id;
-use crate::run::steps::apply::DoneStep;
-use crate::run::steps::finish::{RunResult, StackResult};
+use crate::run::documents::done::DoneStep;
+use crate::run::documents::result::{RunResult, StackResult};
+use crate::run::id_in_run;
 
 /// Returns the page for a run, or `None` if the run did nothing to any resource. `levels` has the stacks of
 /// the run, as its configuration orders them, or nothing if that is not known.
@@ -69,7 +69,7 @@ type Pairs = BTreeSet<(usize, usize)>;
 
 /// Returns the stacks of which one needs the other, directly or through others. Only those wait for each other.
 fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
-    let ids: Vec<String> = result.stacks.iter().map(|stack| id(&stack.summary.key())).collect();
+    let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
     let needs = |stack: &StackResult| {
         let is_it = |level: &&StackOfLevel| {
             stack.summary.stack == level.stack && stack.summary.region == level.region
@@ -121,8 +121,9 @@ mod tests {
     use super::*;
     use crate::error::{Cause, Code, Error};
     use crate::name::RecordKey;
-    use crate::run::steps::apply::Work;
-    use crate::run::steps::finish::{Ending, Outcome, StackReport, StackSummary};
+    use crate::run::documents::done::Work;
+    use crate::run::documents::result::{Outcome, StackReport, StackSummary};
+    use crate::run::steps::finish::Ending;
     use crate::run::{Run, RunOperation};
 
     const BEGIN: i64 = 1_796_070_352_000;

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use super::{Bar, Timeline, reason};
 use crate::html::{escaped, fill};
-use crate::run::steps::apply::Work;
-use crate::run::steps::finish::{RunResult, StackResult};
+use crate::run::documents::done::Work;
+use crate::run::documents::result::{RunResult, StackResult};
 use crate::text::format_time;
 use crate::text::several;
 use crate::timestamp::Timestamp;

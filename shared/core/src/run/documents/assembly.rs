@@ -11,8 +11,7 @@ use crate::assembly::SelectedStack;
 use crate::assembly::manifests::asset_manifest::AssetManifest;
 use crate::error::Result;
 use crate::name::RecordKey;
-use crate::run::document;
-use crate::run::queue::order::id;
+use crate::run::{document, id_in_run};
 
 /// The content of an assembly that passed all checks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,7 +46,7 @@ impl AssemblyDocument {
     /// Returns `InvalidState` if the run has no such stack.
     pub fn assets_of(&self, key: &RecordKey) -> Result<&DeclaredAssets> {
         let missing = || crate::run::unknown_stack(key);
-        self.assets.get(&id(key)).ok_or_else(missing)
+        self.assets.get(&id_in_run(key)).ok_or_else(missing)
     }
 }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::assembly::archive::path::canonical;
+use crate::assembly::upload_version::UploadVersion;
 use crate::assets::collect::{File, merge};
 use crate::assets::images::{Image, merge_images, tagged_name};
 use crate::digest::Digest;
@@ -75,17 +76,6 @@ pub struct Upload {
     /// The address `s3://…`, as the input of the run names it.
     pub address: String,
     pub version: UploadVersion,
-}
-
-/// Identifies the content of an upload, so that another one at the same address is noticed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum UploadVersion {
-    /// The `ETag` of a zip.
-    Zip(String),
-    /// For objects below a prefix, the digest of each asset by its path. It covers the paths and `ETag`s of
-    /// the objects of which the asset consists.
-    Prefix(BTreeMap<String, Digest>),
 }
 
 /// The upload that is at the address now.

@@ -9,9 +9,8 @@ use crate::assembly::Selection;
 use crate::assembly::manifests::constructs::Construct;
 use crate::error::{Cause, Error};
 use crate::name::RecordKey;
-use crate::run::document;
-use crate::run::queue::order;
-use crate::run::steps::finish::RunResult;
+use crate::run::documents::result::RunResult;
+use crate::run::{document, id_in_run};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constructs {
@@ -25,7 +24,7 @@ document!(Constructs, "constructs.json", execution);
 impl Constructs {
     pub fn new(execution: &str, selection: &Selection) -> Self {
         let known = selection.stacks.iter().filter(|stack| !stack.constructs.is_empty());
-        let stacks = known.map(|stack| (order::id(&stack.key()), stack.constructs.clone()));
+        let stacks = known.map(|stack| (id_in_run(&stack.key()), stack.constructs.clone()));
         Self { execution: execution.to_owned(), stacks: stacks.collect() }
     }
 
@@ -48,7 +47,7 @@ impl Constructs {
     /// Returns the construct paths of a stack's resources by their ids.
     pub fn paths(&self, key: &RecordKey) -> impl Iterator<Item = (ResourceAddress, String)> {
         self.stacks
-            .get(&order::id(key))
+            .get(&id_in_run(key))
             .into_iter()
             .flatten()
             .map(|(id, construct)| (id.clone(), construct.path.clone()))
@@ -90,7 +89,7 @@ impl Constructs {
     pub fn with_paths(&self, result: &RunResult) -> RunResult {
         let mut result = result.clone();
         for stack in &mut result.stacks {
-            let key = order::id(&stack.summary.key());
+            let key = id_in_run(&stack.summary.key());
             for step in stack.steps.iter_mut().flatten().chain(&mut stack.failed) {
                 for name in std::iter::once(&mut step.logical_id).chain(&mut step.waited_for) {
                     *name = self.name(&key, name).to_owned();

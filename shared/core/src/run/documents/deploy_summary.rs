@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::config::{RunConfig, StackOfLevel};
-use super::history::{Entry, StoredEntry, only_follows};
+use super::history::Entry;
 use crate::assembly::input::Claims;
 use crate::error::Result;
-use crate::format::{self, Format};
+use crate::format;
+use crate::format::Format;
 use crate::input::options::is_default;
 use crate::name::RecordKey;
 use crate::references::edges::{Edge, EdgeKind};
 use crate::references::imports::Reads;
-use crate::revision::log::{LogKey, LoggedRun, RollbackPoint, owner_of};
-use crate::run::plan::{Deployment, RunPlan, StackReason};
-use crate::run::queue::order::id;
+use crate::revision::log::{LoggedRun, RollbackPoint};
+use crate::run::id_in_run;
 use crate::state::Record;
 
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
@@ -72,51 +72,6 @@ impl LoggedStack {
 }
 
 impl DeploySummary {
-    /// Returns the summary of a run, unless its plan changes nothing.
-    ///
-    /// # Errors
-    /// Returns the errors of [`StoredEntry::for_turn`].
-    pub fn from_plan(plan: &RunPlan<'_>) -> Result<Option<(LogKey, Self)>> {
-        let task = plan.config.deploy()?;
-        let places: BTreeMap<RecordKey, &StackOfLevel> =
-            plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
-        let mut summary = Self { claims: task.claims.clone(), marks_completion: true, ..Self::default() };
-        let mut at = None;
-        for Deployment { stack, planned } in plan.deployments() {
-            let config = &stack.stack.inputs.config;
-            let Some(place) = places.get(stack.key()) else {
-                continue;
-            };
-            if only_follows(stack) {
-                continue;
-            }
-            let changes = StoredEntry::is_needed(stack, &planned.plan)?;
-            if changes {
-                at = Some(stack.begun_at);
-            }
-            let app = config.app.as_ref().map(|app| app.name.clone());
-            if config.reason != StackReason::Dependency && summary.app.is_none() {
-                summary.app.clone_from(&app);
-            }
-            if let Some(rollback_resources) = &config.rollback_resources {
-                summary.returns_to = Some(rollback_resources.point.clone());
-            }
-            summary.stacks.push(LoggedStack {
-                place: (*place).clone(),
-                app,
-                stage: config.stage.clone(),
-                is_dependency: config.reason == StackReason::Dependency,
-                is_new: stack.record.is_new() && config.adopted.is_none(),
-                leaves: config.reason.leaves(),
-                depended_on: dependencies(stack.key(), &stack.record),
-                changes,
-            });
-        }
-        let owner = owner_of(summary.app.as_deref(), &summary.claims.started_by);
-        let run = plan.config.run.name.clone();
-        Ok(at.map(|at| (LogKey { at, kind: task.kind, owner, run }, summary)))
-    }
-
     /// Returns the summary of a deploy that has changed nothing. Only its stacks matter.
     pub fn unchanged(config: &RunConfig) -> Self {
         let mut summary = Self::default();
@@ -193,7 +148,7 @@ impl DeploySummary {
         self.stacks
             .iter()
             .map(LoggedStack::key)
-            .filter(|other| stack.place.needs.contains(&id(other)))
+            .filter(|other| stack.place.needs.contains(&id_in_run(other)))
             .collect()
     }
 
@@ -205,7 +160,7 @@ impl DeploySummary {
     /// Returns for each stack all stacks that it has waited for, or on which it had depended if it leaves.
     pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
-            self.stacks.iter().map(|stack| (id(&stack.key()), stack.key())).collect();
+            self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();
         let mut order = BTreeMap::<RecordKey, BTreeSet<RecordKey>>::new();
         for stack in self.stacks.iter().filter(|stack| !stack.leaves) {
             let direct = stack.place.needs.iter().filter_map(|need| keys.get(need));

@@ -12,7 +12,6 @@ use crate::references::dependents::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
 use crate::run::document;
-use crate::run::stack::UnplannedStack;
 use crate::stack_plan::masked_responses::RestoredResponses;
 use crate::stack_plan::removal::leftovers::SparedLeftovers;
 use crate::stack_plan::rollback::retained::RetainedResources;
@@ -131,15 +130,6 @@ impl PlanDocument {
             warnings: plan.warnings,
             outputs,
         }
-    }
-
-    /// Adds the construct paths that the resources to delete had in the last deploy.
-    #[must_use]
-    pub fn with_deleted_paths(mut self, stack: &UnplannedStack) -> Self {
-        let mut paths = stack.deployed_paths();
-        self.deleted_paths =
-            self.deletes.iter().filter_map(|step| paths.remove_entry(&step.address)).collect();
-        self
     }
 
     pub fn into_plan(self) -> Plan {

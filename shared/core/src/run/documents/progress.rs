@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::address::ResourceAddress;
 use crate::name::ResourceType;
 use crate::run::document;
-use crate::run::steps::apply::{DoneStep, PlannedStep, Work};
+use crate::run::documents::done::{DoneStep, PlannedStep, Work};
 use crate::schedule::Schedule;
 use crate::text::format_time;
 use crate::timestamp::Timestamp;

@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{EarlyStart, OutputKey};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Result, TemplateLocation};
 use crate::name::RecordKey;
 use crate::references::export_state::lock_of;
 use crate::resource_types::{attached_roles, is_passive};
-use crate::run::plan::{Action, Deployment, RunPlan};
-use crate::run::queue::order::id;
-use crate::run::steps::prepare::PreparedStack;
+use crate::run::documents::early_start::{EarlyStart, OutputKey};
+use crate::run::plan::{Deployment, PreparedStack, RunPlan};
+use crate::run::{Action, id_in_run};
 use crate::stack_plan::{Operation, Step};
 use crate::template::macros::Expansion;
 use crate::template::{DeletionPolicy, Reads, Template};
@@ -35,11 +34,11 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
         return Ok(());
     }
     let mut changing: BTreeMap<String, &Deployment> =
-        plan.deployments().map(|deployment| (id(deployment.stack.key()), deployment)).collect();
+        plan.deployments().map(|deployment| (id_in_run(deployment.stack.key()), deployment)).collect();
     changing.retain(|id, _| prepared.get(id).is_none_or(|stack| !stack.unchanged));
     let mut upstreams: BTreeMap<String, Upstream> = BTreeMap::new();
     for stack in plan.config.levels.iter().flatten() {
-        let own_id = id(&stack.key());
+        let own_id = id_in_run(&stack.key());
         let mut upstream = Upstream::default();
         for inherited in stack.needs.iter().filter_map(|need| upstreams.get(need)) {
             upstream.all.extend(inherited.all.iter().cloned());
@@ -88,7 +87,7 @@ fn ask_for_values(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeM
     // A stack that offers no value also has to wait before its rollback, because a resource may name one of its own literally.
     for producer in upstream.all.difference(&upstream.barriers) {
         let wanted = start.creates.values().flatten().filter(|value| value.producer == *producer);
-        let offers = prepared.entry(id(producer)).or_default().offers.get_or_insert_default();
+        let offers = prepared.entry(id_in_run(producer)).or_default().offers.get_or_insert_default();
         offers.extend(wanted.map(|value| value.name.clone()));
     }
 }

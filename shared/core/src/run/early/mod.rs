@@ -8,38 +8,14 @@
 mod choice;
 mod round;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::choice::choose;
 pub use self::round::{EarlyPlan, NextStep, ProducerStatus, Producers};
-use super::document;
-use crate::address::ResourceAddress;
-use crate::name::RecordKey;
 use crate::references::exports::Published;
-
-/// What a stack may do before its turn.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EarlyStart {
-    /// The ids of the resources to create, each with the values that it needs, also through its dependencies.
-    pub creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>>,
-    /// The stacks that have to end before anything is created.
-    pub barriers: BTreeSet<RecordKey>,
-    /// The stacks with changes for which the turn waits directly.
-    pub needs: BTreeSet<RecordKey>,
-    /// All exports that the stack imports from stacks with changes.
-    pub exports: BTreeSet<OutputKey>,
-    /// The records of stacks with changes from which it imports or reads.
-    pub sources: BTreeSet<RecordKey>,
-}
-
-/// An export or an output of a stack.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct OutputKey {
-    pub producer: RecordKey,
-    pub name: String,
-}
+use crate::run::document;
 
 /// The document `early/values.json`: those outputs of a new stack whose resources are finished. Only this run sees them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

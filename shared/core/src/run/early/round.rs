@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{EarlyStart, OutputKey};
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::references::export_state::lock_of;
 use crate::references::exports::{Difference, Published};
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
+use crate::run::documents::early_start::{EarlyStart, OutputKey};
 use crate::run::documents::plan::PlanDocument;
 use crate::run::plan::Deployment;
 use crate::run::{Document as _, StackRef, document};

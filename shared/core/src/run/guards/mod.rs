@@ -2,17 +2,17 @@
 //!
 //! A plan is compared with these demands in [`super::plan`]. Start with [`Guards`].
 
+pub mod alarms;
 pub mod plan_outline;
 pub mod rules;
 pub mod saved_plan;
 
 use std::collections::BTreeMap;
 
-use crate::assembly::input::DeployInput;
+use crate::assembly::input::{DeployInput, DestroyConditions};
 use crate::input::options::{Approval, OnDataLoss};
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
-use crate::run::documents::config::DestroyTask;
 use crate::run::guards::rules::Rules;
 use crate::run::guards::saved_plan::Basis;
 
@@ -61,11 +61,11 @@ impl Guards {
         }
     }
 
-    pub fn for_destroy(task: &DestroyTask, rules: &Rules) -> Self {
-        let allowed = task.conditions.allow_data_loss.clone();
+    pub fn for_destroy(conditions: &DestroyConditions, rules: &Rules) -> Self {
+        let allowed = conditions.allow_data_loss.clone();
         Self {
             data: DataGuard { refuses_loss: !allowed.is_empty(), allowed },
-            approved: task.conditions.plan_id.clone().map(ApprovedPlan::Destroy),
+            approved: conditions.plan_id.clone().map(ApprovedPlan::Destroy),
             rules: rules.clone(),
             ..Self::default()
         }

@@ -9,10 +9,10 @@ use serde_json::json;
 use super::saved_plan::digest;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
-use crate::run::stack::UnplannedStack;
 use crate::stack_plan::removal::losses::loses_data;
 use crate::stack_plan::rollback::resources::identity_of;
 use crate::stack_plan::{Operation, Plan, Step};
+use crate::state::Record;
 
 /// The steps of a stack without their values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,19 +48,17 @@ struct Removal {
 }
 
 impl PlanOutline {
-    pub fn new(stack: &UnplannedStack, plan: &Plan) -> Self {
-        let record = &stack.record;
-
+    pub fn new(record: &Record, open_calls: &BTreeSet<ResourceAddress>, plan: &Plan) -> Self {
         let mut known_resources = BTreeSet::new();
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
-            if stack.open_calls.contains(id) {
+            if open_calls.contains(id) {
                 known_resources.insert(identity_of(state));
             }
         }
 
         Self {
             revision: record.deploy().and_then(|deploy| deploy.revision),
-            unfinished: stack.open_calls.clone(),
+            unfinished: open_calls.clone(),
             known_resources,
             steps: plan.steps().map(StepOutline::new).collect(),
         }

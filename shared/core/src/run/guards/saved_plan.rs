@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::plan_outline::PlanOutline;
+use crate::address::StackPath;
+use crate::assembly::upload_version::UploadVersion;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
@@ -17,10 +19,9 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::export_state::lock_of;
 use crate::references::resolve::FoundValue;
-use crate::run::documents::assets::UploadVersion;
-use crate::run::queue::order;
-use crate::run::stack::UnplannedStack;
+use crate::run::id_in_run;
 use crate::stack_plan::Plan;
+use crate::state::Record;
 
 const OTHER_RECORD: &str = "the state of the stack has changed since the plan was made";
 
@@ -190,9 +191,9 @@ pub(super) fn digest(mut value: Value) -> Digest {
     Digest::compute(value.to_string().as_bytes())
 }
 
-/// Returns the digest of a stack's records. It has to be taken before any resource is moved.
-pub fn digest_of_records(stack: &UnplannedStack) -> Digest {
-    digest(stack.records().map(|(path, record)| (path, without_doubts(record.content()))).collect())
+/// Returns the digest of a stack's records, which are given by their paths.
+pub(crate) fn digest_of_records<'r>(records: impl Iterator<Item = (&'r StackPath, &'r Record)>) -> Digest {
+    digest(records.map(|(path, record)| (path, without_doubts(record.content()))).collect())
 }
 
 /// A run confirms [doubtful](crate::state::ResourceState::is_doubtful) resources before it plans, and a dry run does not. A resource
@@ -218,9 +219,9 @@ fn without_doubts(mut record: Value) -> Value {
 }
 
 impl Basis {
-    /// `record` is the [digest of the records](digest_of_records), and `run` are all stacks of the run. What a stack reads from
-    /// these follows from their own plans.
-    pub fn new(record: Digest, stack: &UnplannedStack, plan: &Plan, run: &[RecordKey]) -> Self {
+    /// `record` is the digest of the stack's records, and `settings` has its templates and the rest that its plan depends on. `run`
+    /// are all stacks of the run. What a stack reads from these follows from their own plans.
+    pub fn new(record: Digest, settings: Value, plan: &Plan, run: &[RecordKey]) -> Self {
         let outside =
             |found: &FoundValue| (!run.contains(&lock_of(&found.producer))).then(|| found.value.clone());
         let read = &plan.imports;
@@ -234,7 +235,7 @@ impl Basis {
             record,
             imports: digest(exports.chain(outputs).chain(foreign).collect()),
             lookups: digest(json!(plan.lookups)),
-            templates: digest(stack.stack.inputs.config.planned_part()),
+            templates: digest(settings),
             steps: digest(
                 plan.steps().map(|step| json!([step.id, step.operation, step.may_replace])).collect(),
             ),
@@ -270,7 +271,7 @@ pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey,
     }
     let changed = now.iter().filter_map(|(key, now)| {
         let change =
-            approved.get(&order::id(key)).map_or(Some("it was not planned"), |then| then.change(now))?;
+            approved.get(&id_in_run(key)).map_or(Some("it was not planned"), |then| then.change(now))?;
         let error = outdated(&format!("{key}: {change}"));
         Some(if change == OTHER_RECORD { with_changed_stack(error, key) } else { error })
     });

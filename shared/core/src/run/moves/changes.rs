@@ -20,7 +20,7 @@ use crate::references::deleted::DeletedResources;
 use crate::references::extract::digest;
 use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
-use crate::run::steps::begin::Begun;
+use crate::run::documents::begun::Begun;
 use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 

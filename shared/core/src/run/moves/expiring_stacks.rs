@@ -3,8 +3,7 @@
 use crate::error::{Code, Error};
 use crate::run::documents::config::StackConfig;
 use crate::run::moves::Move;
-use crate::run::stack::UnplannedStack;
-use crate::run::steps::begin::note_deploy;
+use crate::run::stack::{UnplannedStack, note_deploy};
 use crate::state::{Deploy, Record};
 use crate::timestamp::Timestamp;
 

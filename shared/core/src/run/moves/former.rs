@@ -10,23 +10,17 @@ use crate::name::StackName;
 use crate::next_command::NextCommand;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
-use crate::run::plan::StackReason;
+use crate::run::StackReason;
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 
 /// How many resources a refusal names.
 const NAMED: usize = 10;
 
-/// Returns the other stacks in the moves of a stack that are not finished.
-pub fn partners(record: &Record) -> Vec<StackName> {
-    let arrivals = record.arrived_resources().filter_map(|id| Some(record.view(id)?.arrival()?.from.stack));
-    record.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
-}
-
 /// Whether a stack that the app does not have is needed to finish or roll back a move with a stack of the run. Otherwise it may belong to
 /// another app by now.
 pub fn is_needed(name: &StackName, record: &Record, selected: &SelectedStack, own: &Record) -> bool {
-    partners(record).contains(&selected.name)
+    record.move_partners().contains(&selected.name)
         || own
             .departures()
             .iter()

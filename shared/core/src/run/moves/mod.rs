@@ -14,16 +14,13 @@ pub mod mapping;
 mod owners;
 pub mod paths;
 mod requested;
-mod restored;
 #[cfg(test)]
 mod tests;
 mod undone;
+pub mod unfinished;
 mod unmade;
 
-use crate::address::{ResourceAddress, StackPath};
-use crate::run::BTreeMap;
-use crate::run::plan::StackReason;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -33,11 +30,14 @@ pub use self::equal::Newcomer;
 use self::mapping::Mapping;
 pub use self::undone::reversed_moves;
 pub use self::unmade::UnmadeEntries;
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::manifests::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
 use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
+use crate::run::StackReason;
+use crate::run::rollback::moves::{Misplaced, RestoredStack, moves_back};
 use crate::run::stack::UnplannedStack;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::changes::snapshots::has_sources;
@@ -214,6 +214,12 @@ impl MovingStack {
         ResourceLocation::new(&self.key.stack, address)
     }
 
+    /// Returns what a rollback has to know of the stack, if the run is one.
+    fn in_rollback(&self) -> Option<RestoredStack<'_>> {
+        let earlier_resources = self.earlier_resources.as_ref()?;
+        Some(RestoredStack { key: &self.key, record: &self.record, wanted: &self.wanted, earlier_resources })
+    }
+
     /// Returns the resource states that the templates do not have any more.
     fn leavers(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
         let gone = self.record.addresses().filter(|id| !self.wanted.contains_key(*id));
@@ -306,6 +312,29 @@ impl Mover {
         }
         mover.find_strays();
         Ok(mover)
+    }
+
+    /// Makes the moves with which a rollback returns resources to their earlier places.
+    fn move_back(&mut self) {
+        let stacks: Vec<_> = self.stacks.iter().map(MovingStack::in_rollback).collect();
+        let mut moves = Vec::new();
+        let mut errors = Vec::new();
+
+        for back in moves_back(&stacks) {
+            let source = &self.stacks[back.from.stack];
+            let target = &self.stacks[back.to_stack];
+            let Misplaced { address, state, .. } = back.from;
+
+            if let Some(why) = back.obstacle().or_else(|| self.obstacle(source, address, state, target)) {
+                errors.extend(back.refusal(&target.key, &why));
+            } else {
+                let moved = describe(source, address, target, back.to_address, state);
+                moves.push(Move { displaces: back.displaces, ..moved });
+            }
+        }
+
+        self.unrestored = errors;
+        self.make(moves);
     }
 
     /// Returns the stacks outside of the run for which a resource has left, from which one has come that may move on, or
@@ -409,7 +438,8 @@ impl Mover {
         let refusal = |(left, to): (PendingDelete, ResourceLocation)| {
             let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.state);
             let is_created = stack.vacancy(left.address()).is_some();
-            let is_displaced = stack.is_displaced(left.address(), &left.state);
+            let is_displaced =
+                stack.in_rollback().is_some_and(|stack| stack.is_displaced(left.address(), &left.state));
             (has_arrived && is_created && !is_displaced)
                 .then(|| old_id_in_use(&stack.location(left.address()), &to))
         };

@@ -4,7 +4,7 @@ use super::*;
 use crate::name::Account;
 use crate::references::imported::Imported;
 use crate::run::documents::config::StackConfig;
-use crate::run::guards::saved_plan::{Basis, SavedPlan, check_bases, digest_of_records, requested_id};
+use crate::run::guards::saved_plan::{Basis, SavedPlan, check_bases, requested_id};
 use crate::run::stack::{BoundStack, DeployedTemplates, FoundRecords, StackInputs};
 use crate::stack_plan::changes::snapshots::Capture;
 use crate::state::ProvisionedBy;
@@ -367,11 +367,13 @@ fn p33_a_new_stack_whose_deploy_has_failed_goes_unless_it_has_data() {
 fn u8_a_plan_holds_only_for_what_it_was_made_from() {
     let basis = |delay: u32| {
         let stack = stack("Api", &json!({"Jobs": queue(delay)}), &json!({"Jobs": queue(9)}));
-        (stack.key().clone(), Basis::new(digest_of_records(&stack), &stack, &plan(&stack), &[]))
+        let settings = stack.stack.inputs.config.planned_part();
+        (stack.key().clone(), Basis::new(stack.digest_of_records(), settings, &plan(&stack), &[]))
     };
     let input = json!({"assembly": "s3://bucket/a.zip", "options": {"dryRun": true, "exclusively": true}});
     let mut saved =
-        SavedPlan::new(&input, crate::run::documents::assets::UploadVersion::Zip("etag".to_owned())).unwrap();
+        SavedPlan::new(&input, crate::assembly::upload_version::UploadVersion::Zip("etag".to_owned()))
+            .unwrap();
     saved.stacks.insert("Api/us-east-1".to_owned(), basis(1).1);
     assert_eq!(check_bases(&saved.stacks, &[basis(1)]), Ok(()));
     assert!(

@@ -6,12 +6,12 @@ use super::{Deployment, ExternalState, RunPlan};
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::protocol::handshake::StackIntent;
-use crate::references::dependents::{self, How};
-use crate::references::export_state::{self, lock_of};
-use crate::references::exports::{Why, Withdrawal};
-use crate::references::proxy;
-use crate::references::scan::{self, Consumer, Intent};
-use crate::run::steps::prepare::{PreparedStack, held};
+use crate::references::dependents::How;
+use crate::references::export_state::lock_of;
+use crate::references::exports::{Difference, Why, Withdrawal};
+use crate::references::scan::{Consumer, Intent, Scan};
+use crate::references::{dependents, export_state, proxy, scan};
+use crate::run::plan::PreparedStack;
 
 impl Deployment {
     /// Returns the exports that all of their importers lose.
@@ -151,4 +151,13 @@ pub(super) fn check_importers(
 ) -> Result<()> {
     let Some(importers) = external.importers.get(key) else { return Ok(()) };
     proxy::refuse(key, &importers.clone()?.without(goes))
+}
+
+/// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but
+/// other stacks of the run import them until they are deployed themselves. `found` are the consumers of what
+/// the stack takes away, and `inside` says whether this run deploys a consumer.
+pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) -> bool) -> Vec<ExportName> {
+    let within = found.exports_within(inside);
+    let gone = difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
+    gone.filter(|gone| within.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
 }

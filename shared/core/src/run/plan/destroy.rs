@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Destruction, FormerProducers, Paths, RunPlan, StackPlan, Work};
 use crate::address::{ResourceAddress, StackPath};
-use crate::error::Result;
+use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::run::documents::config::RunConfig;
 use crate::run::guards::Guards;
@@ -12,7 +12,8 @@ use crate::run::guards::rules::Rules;
 use crate::run::moves::{Moves, reversed_moves};
 use crate::run::stack::FoundRecords;
 use crate::run::stack::references::intent::destroy_intent;
-use crate::stack_plan::{self, Retained};
+use crate::stack_plan;
+use crate::stack_plan::Retained;
 use crate::state::Record;
 use crate::state::tree::extract;
 
@@ -43,7 +44,8 @@ impl<'c> RunPlan<'c> {
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
         let moves = Moves { decided: reversed_moves(&records, &retained), ..Moves::default() };
         let rules = if rules.concern(&config.stacks()) { rules } else { &Rules::default() };
-        Ok(Self::new(config, Guards::for_destroy(task, rules), stacks, moves, &FormerProducers::new()))
+        let guards = Guards::for_destroy(&task.conditions, rules);
+        Ok(Self::new(config, guards, stacks, moves, &FormerProducers::new()))
     }
 }
 
@@ -64,4 +66,13 @@ impl FoundStack {
         let destruction = Destruction { account: account.clone(), record, nested, plan, intent };
         Ok(StackPlan { paths, basis: None, work: Work::Destroy(Box::new(destruction)) })
     }
+}
+
+/// Returns an error if the stack may not be destroyed, because it has termination protection (requirement P13).
+pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
+    record.deploy().is_some_and(|deploy| deploy.termination_protection).then(|| {
+        Error::new(Code::TerminationProtected, format!("{key} has termination protection enabled"))
+            .hint("deploy it with `terminationProtection: false`, then destroy it")
+            .detail("stack", key.stack.as_str())
+    })
 }

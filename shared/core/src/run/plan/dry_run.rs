@@ -1,10 +1,10 @@
 //! A dry run does not stop at a refusal. It shows the whole plan, with each refusal beside the stack that it is about.
 
-use super::{Action, Refusal, RunPlan, Verdict};
+use super::{Refusal, RunPlan, Verdict};
 use crate::error::{Cause, Code, Error};
 use crate::references::scan;
 use crate::run::documents::constructs::Constructs;
-use crate::run::queue::order::id;
+use crate::run::{Action, id_in_run};
 use crate::stack_plan::view::REFUSED;
 
 /// What a dry run says about the run as a whole.
@@ -20,7 +20,7 @@ impl RunPlan<'_> {
     /// Returns the plan as a dry run of a deploy shows it, and the part of the verdict that belongs to no stack.
     pub fn with_verdict(mut self, mut verdict: Verdict, constructs: &Constructs) -> (Self, Objections) {
         for stack in &mut self.stacks {
-            let prepared = verdict.stacks.remove(&id(stack.key())).unwrap_or_default();
+            let prepared = verdict.stacks.remove(&id_in_run(stack.key())).unwrap_or_default();
             let plan = stack.plan_mut();
             plan.coordination.exports_kept_until_clean_up = prepared.held;
             plan.warnings.extend(prepared.warnings);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Action, Deployment, DoomedResource, Paths, RunPlan, SharedWithCloudFormation, StackPlan, Work};
+use super::{Deployment, DoomedResource, Paths, RunPlan, SharedWithCloudFormation, StackPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind, Extract};
@@ -12,8 +12,9 @@ use crate::references::export_state::lock_of;
 use crate::references::imports::Reads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
-use crate::run::documents::destroy_outlook::{destinations, former_stacks};
-use crate::run::steps::alarm_monitoring::AlarmProblem;
+use crate::run::Action;
+use crate::run::guards::alarms::AlarmProblem;
+use crate::run::moves::unfinished::{destinations, former_stacks};
 use crate::stack_plan::view::hotfixes::StackHotfixes;
 use crate::state::Record;
 use crate::state::lock::Lock;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use crate::address::ResourceAddress;
 use crate::references::holds;
 use crate::run::stack::UnplannedStack;
-use crate::run::steps::publish::with_sources;
 use crate::stack_plan::fingerprints;
 use crate::stack_plan::removal::leftovers::needs_consent;
+use crate::state::tree::with_sources;
 
 /// Tells the stacks which of their resources are held by leftovers that the run does not delete.
 pub fn mark_held_by_leftovers(stacks: &mut [UnplannedStack]) {

@@ -7,21 +7,21 @@ use serde_json::json;
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers};
 use super::snapshots::{StrandedSnapshot, warnings_of};
-use super::{Action, Deployment, ExternalState, Prediction, RunPlan, StackPlan, StackReason, Work};
+use super::{Deployment, ExternalState, Prediction, RunPlan, StackPlan, Work};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, Task};
-use crate::run::documents::destroy_outlook::{unfinished_departure, unfinished_move};
 use crate::run::guards::ApprovedPlan;
 use crate::run::guards::rules::{id_of_destroy, verdict};
 use crate::run::guards::saved_plan::{check_bases, id_of};
 use crate::run::moves::expiring_stacks;
-use crate::run::queue::order::id;
+use crate::run::moves::unfinished::{unfinished_departure, unfinished_move};
+use crate::run::plan::{PreparedStack, protection};
 use crate::run::selection::Records;
-use crate::run::steps::prepare::{PreparedStack, protection};
+use crate::run::{Action, StackReason, id_in_run};
 use crate::stack_plan::removal::losses::loses_data;
 use crate::stack_plan::values::regional_exports;
 use crate::stack_plan::view::approval;
@@ -195,7 +195,7 @@ impl Judge<'_> {
             self.verdict.refuse_stack(stack.key(), removal.and_then(|()| repeat()).err());
 
             if prepared != PreparedStack::default() {
-                self.verdict.stacks.insert(id(stack.key()), prepared);
+                self.verdict.stacks.insert(id_in_run(stack.key()), prepared);
             }
         }
 
@@ -308,7 +308,7 @@ impl Judge<'_> {
             self.verdict.refuse_stack(stack, errors.iter().cloned());
 
             if !warnings.is_empty() {
-                self.verdict.stacks.entry(id(stack)).or_default().warnings.extend_from_slice(warnings);
+                self.verdict.stacks.entry(id_in_run(stack)).or_default().warnings.extend_from_slice(warnings);
             }
         }
     }

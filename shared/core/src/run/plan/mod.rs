@@ -10,6 +10,7 @@
 
 mod alarms;
 mod bound;
+mod certainty;
 mod consumers;
 mod data;
 mod dependents;
@@ -24,6 +25,7 @@ mod names;
 mod owners;
 mod parameters;
 mod planner;
+mod prepared_stack;
 mod readers;
 mod snapshots;
 mod successors;
@@ -35,9 +37,10 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::bound::{Bound, ReviewedPermissions};
-pub use self::consumers::check_destroy;
+pub use self::certainty::Certainty;
+pub use self::consumers::{check_destroy, held};
 pub use self::dependents::Users;
-pub use self::destroy::FoundStack;
+pub use self::destroy::{FoundStack, protection};
 pub use self::dry_run::Objections;
 pub use self::external_state::RequiredReads;
 pub use self::external_state::{ExternalState, Prediction, Timing, UpdateReads};
@@ -47,59 +50,23 @@ pub use self::judge::{Refusal, Verdict, judge, judge_owners};
 pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
 pub use self::owners::{DoomedResource, SharedWithCloudFormation};
 pub use self::planner::RunPlanner;
+pub use self::prepared_stack::PreparedStack;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
 pub(crate) use self::successors::FormerProducers;
-use super::documents::config::RunConfig;
-use super::guards::saved_plan::Basis;
-use super::moves::Moves;
-use super::stack::{Planned, UnplannedStack};
 use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
 use crate::protocol::handshake::StackIntent;
 use crate::references::edges::{Edge, EdgeKind, Edges};
 use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::imports::Reads;
+use crate::run::StackReason;
+use crate::run::documents::config::RunConfig;
 use crate::run::guards::Guards;
+use crate::run::guards::saved_plan::Basis;
+use crate::run::moves::Moves;
+use crate::run::stack::{Planned, UnplannedStack};
 use crate::stack_plan::Plan;
 use crate::state::Record;
-
-/// What a run is for. The review function gets these names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
-#[strum(serialize_all = "lowercase")]
-pub enum Action {
-    Deploy,
-    Adopt,
-    Redeploy,
-    Rollback,
-    Destroy,
-    Expire,
-    /// Resources or whole stacks leave the records, and stay in AWS.
-    Forget,
-}
-
-/// Why a stack is in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StackReason {
-    /// The input selects it.
-    Chosen,
-    /// A chosen stack needs it.
-    Dependency,
-    /// It has values of other stacks of the run, and [follows](super::stack::references::followers) them.
-    Follower,
-    /// The app no longer has it, and its resources move to other stacks. Its template is empty.
-    MoveSource,
-    /// It is destroyed or pruned, with all that does not move.
-    Leaving,
-    /// The run takes it over from CloudFormation.
-    Adopted,
-}
-
-impl StackReason {
-    /// Whether the stack is gone after the run.
-    pub const fn leaves(self) -> bool {
-        matches!(self, Self::MoveSource | Self::Leaving)
-    }
-}
 
 /// The plans of all stacks of a run, each as if those before it were carried out.
 pub struct RunPlan<'c> {

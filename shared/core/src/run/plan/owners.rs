@@ -1,10 +1,11 @@
 //! Refuses what would take a stack from its app, a resource from CloudFormation, or data from its protection.
 
-use super::{Action, ExternalState, RunPlan, StackPlan, StackReason};
+use super::{ExternalState, RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::next_command::NextCommand;
 use crate::resource_types::{holds_data, holds_data_of_app};
+use crate::run::{Action, StackReason};
 use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::stack_plan::removal::losses::destroys_data;
 use crate::stack_plan::{Operation, Recorded, Step};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Deployment, FormerProducers, Paths, RunPlan, StackPlan, StackReason, Work};
+use super::{Deployment, FormerProducers, Paths, RunPlan, StackPlan, Work};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
@@ -11,11 +11,13 @@ use crate::name::RecordKey;
 use crate::references::export_state::DroppedExports;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
+use crate::run::StackReason;
 use crate::run::documents::config::RunConfig;
+use crate::run::guards::Guards;
 use crate::run::guards::saved_plan::Basis;
 use crate::run::moves::{Move, Moves};
+use crate::run::plan::Certainty;
 use crate::run::stack::{Planned, UnplannedStack};
-use crate::run::steps::unchanged::Certainty;
 
 /// A plan of a deploy that has some of its stacks so far.
 pub struct RunPlanner<'c> {
@@ -134,9 +136,10 @@ impl<'c> RunPlanner<'c> {
         let mut stacks = Vec::new();
         for deployment in deployments {
             let Deployment { stack, planned } = &deployment;
+            let config = &stack.stack.inputs.config;
             let basis = digests
                 .get(stack.key())
-                .map(|digest| Basis::new(digest.clone(), stack, &planned.plan, &keys));
+                .map(|digest| Basis::new(digest.clone(), config.planned_part(), &planned.plan, &keys));
             let paths = paths.remove(stack.key()).unwrap_or_default();
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }
@@ -160,13 +163,7 @@ impl<'c> RunPlan<'c> {
         let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
         Self {
             dropped,
-            ..Self::new(
-                config,
-                crate::run::guards::Guards::default(),
-                vec![stack],
-                Moves::default(),
-                &FormerProducers::new(),
-            )
+            ..Self::new(config, Guards::default(), vec![stack], Moves::default(), &FormerProducers::new())
         }
     }
 

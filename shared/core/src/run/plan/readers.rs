@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::dependents::has_used;
-use super::{Action, Deployment, ExternalState, RunPlan, StackPlan};
+use super::{Deployment, ExternalState, RunPlan, StackPlan};
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
@@ -20,6 +20,7 @@ use crate::references::export_state::lock_of;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Reader};
 use crate::references::scan;
+use crate::run::Action;
 use crate::run::guards::plan_outline::PlanOutline;
 use crate::run::guards::saved_plan::Basis;
 use crate::schema::is_custom;
@@ -362,7 +363,9 @@ impl RunPlan<'_> {
             let mut basis = stack.basis.clone()?;
             basis.losing_readers = Some(self.losing_readers(stack, external));
             if needs_outlines {
-                basis.outline = Some(PlanOutline::new(&stack.deployment()?.stack, stack.plan()));
+                let unplanned = &stack.deployment()?.stack;
+                basis.outline =
+                    Some(PlanOutline::new(&unplanned.record, &unplanned.open_calls, stack.plan()));
             }
             Some((stack.key().clone(), basis))
         };

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde_json::{Map, Value, json};
 
-use super::StackReason;
 use crate::address::ResourceAddress;
 use crate::references::exports::Why;
+use crate::run::StackReason;
 use crate::run::stack::{Planned, UnplannedStack};
 use crate::schema;
 use crate::stack_plan::view::{Difference, UncertainInputs, differences, unknown_values};

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::snapshots::warnings_of;
-use super::{Action, Deployment, ExternalState, RunPlan, StackReason, Work};
+use super::{Deployment, ExternalState, RunPlan, Work};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::moves::Move;
+use crate::run::{Action, StackReason};
 use crate::stack_plan::denying;
 use crate::stack_plan::view::{
     self, AmbiguousMove, Identifiers, KnownResources, MoveView, StackView, ViewContext,

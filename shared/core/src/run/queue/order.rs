@@ -18,11 +18,6 @@ use crate::safeguard::Safeguard;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
 
-/// Returns the id of a stack within a run: `name/region`.
-pub fn id(key: &RecordKey) -> String {
-    format!("{}/{}", key.stack, key.region)
-}
-
 /// A stack, and the stacks of the run that it uses.
 pub type Needs<'u> = (&'u RecordKey, Vec<&'u RecordKey>);
 
@@ -390,7 +385,7 @@ mod tests {
         let stacks = [abroad.clone(), key("A")];
         let uses = Uses::on_record(stacks, [(&key("A"), &own)], RunOperation::Destroy);
         assert_eq!(uses.users_and_rank(&abroad), (vec![&key("A")], 1));
-        assert_eq!(id(&abroad), "A/eu-west-1");
+        assert_eq!(crate::run::id_in_run(&abroad), "A/eu-west-1");
     }
 
     #[test]

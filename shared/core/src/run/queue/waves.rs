@@ -10,13 +10,12 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::order::id;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
+use crate::run::documents::alarms::Interrupted;
 use crate::run::documents::config::StackOfLevel;
-use crate::run::steps::alarm_monitoring::Interrupted;
-use crate::run::steps::finish::{Outcome, StackSummary};
-use crate::run::{Document as _, StackRef, document};
+use crate::run::documents::result::{Outcome, StackSummary};
+use crate::run::{Document as _, StackRef, document, id_in_run};
 
 /// The most stacks of a run, and of one that takes them over from CloudFormation.
 pub const MOST_STACKS: usize = 1000;
@@ -155,7 +154,7 @@ impl WaveQueue {
             let r#ref = StackRef::from(&key);
             let users = Vec::new();
             let progress = Progress::None;
-            (id(&key), Entry { r#ref, needs, rank: 0, users, row: None, progress, had_turn: false })
+            (id_in_run(&key), Entry { r#ref, needs, rank: 0, users, row: None, progress, had_turn: false })
         };
         let stacks = parse::<Vec<Vec<StackOfLevel>>>(levels)?.into_iter().flatten().map(entry).collect();
         Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
@@ -347,7 +346,7 @@ impl WaveQueue {
     }
 
     fn entry(&mut self, key: &RecordKey) -> Result<&mut Entry> {
-        let found = self.stacks.get_mut(&id(key));
+        let found = self.stacks.get_mut(&id_in_run(key));
         found.ok_or_else(|| crate::run::unknown_stack(key))
     }
 }

@@ -2,16 +2,19 @@
 //!
 //! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are rolled back with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
-//! 3. [`resources`] decides which resources each of them gets.
+//! 3. [`resources`] decides which resources each of them gets, and `moves` which of these come back from another place.
 
 pub mod attempts;
 pub mod commits;
 pub mod live;
+pub(crate) mod moves;
 pub mod request;
 pub mod resources;
 pub mod selection;
 pub mod target;
 pub mod way_back;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -23,6 +26,7 @@ use crate::revision::Revision;
 use crate::revision::history::{EntryKey, History};
 use crate::revision::log::{BEFORE, RollbackPoint};
 use crate::run::documents::history::StoredEntry;
+use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::Record;
 
 /// The value of `rollbackTo` that rolls back the last deploy.
@@ -100,6 +104,20 @@ impl RollbackPoint {
     pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
         !self.rolled_back(key, history).is_ok_and(<[_]>::is_empty)
     }
+}
+
+/// What a rollback needs besides the earlier revisions of its stacks.
+#[derive(Default)]
+pub struct RollbackStacks {
+    /// The stacks that did not exist at the rollback point.
+    pub newer: Vec<(RecordKey, Record)>,
+    pub resources_by_stack: BTreeMap<RecordKey, RollbackResources>,
+    /// The producers of each stack before the run that is rolled back. They win over `order` where both would form a cycle.
+    pub earlier_order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    /// The producers of each stack in the run to which the rollback refers.
+    pub order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    pub notices: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 #[cfg(test)]

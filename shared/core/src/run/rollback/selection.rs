@@ -14,7 +14,6 @@ use crate::revision::history::{Before, EntryKey, History, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::run::documents::history::StoredEntry;
-use crate::run::moves::former::partners;
 use crate::state::Record;
 
 /// The run to which a rollback refers, and all else that decides which stacks take part.
@@ -309,7 +308,7 @@ impl<'a> RollbackScope<'a> {
         let mut missing = BTreeSet::new();
         for (key, stack) in stacks {
             missing.extend(
-                partners(&stack.record).into_iter().map(|name| RecordKey::new(name, key.region.clone())),
+                stack.record.move_partners().into_iter().map(|name| RecordKey::new(name, key.region.clone())),
             );
         }
         missing.retain(|key| !stacks.contains_key(key) && self.is_as_then(key));

@@ -9,9 +9,8 @@ use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::{AssemblySource, DeployInput};
 use crate::input::expiry::{Expiry, ExpiryRequest};
 use crate::name::RecordKey;
-use crate::run::Run;
 use crate::run::documents::config::{GivenParameters, StackConfig};
-use crate::run::plan::StackReason;
+use crate::run::{Run, StackReason};
 use crate::state::{AppMembership, Record};
 use crate::timestamp::Timestamp;
 

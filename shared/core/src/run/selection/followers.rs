@@ -8,7 +8,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::references::edges::Extract;
 use crate::revision::is_lacking;
-use crate::run::plan::StackReason;
+use crate::run::StackReason;
 use crate::run::stack::references::followers::Producers;
 
 /// A breadth-first search for the stacks that import or read from the stacks of a run, directly or through others.

@@ -8,9 +8,9 @@ use crate::assembly::Selection;
 use crate::assembly::input::DeployInput;
 use crate::error::Result;
 use crate::name::{Account, RecordKey, Region, StackName};
-use crate::run::moves::former::{is_needed, partners};
+use crate::run::StackReason;
+use crate::run::moves::former::is_needed;
 use crate::run::moves::mapping::Mapping;
-use crate::run::plan::StackReason;
 use crate::state::Record;
 
 impl RunStacks {
@@ -92,7 +92,7 @@ impl<'m> MovesOfRegion<'m> {
     pub fn sources(&self, selection: &Selection) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let mut pairs = self.mapping.sources(&self.selected_names());
         for (key, record) in &self.stacks {
-            let unfinished = record.map(partners).unwrap_or_default();
+            let unfinished = record.map(Record::move_partners).unwrap_or_default();
             pairs.extend(unfinished.into_iter().map(|partner| (partner, key.stack.clone())));
         }
 

@@ -12,7 +12,8 @@ use crate::assembly::input::DeployInput;
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::next_command::NextCommand;
-use crate::run::plan::StackReason;
+use crate::run::StackReason;
+use crate::run::rollback::RollbackStacks;
 use crate::run::stack::redeploy::named_revision;
 use crate::state::Record;
 
@@ -52,6 +53,29 @@ impl RunStacks {
         }
 
         self.selection.add(added, &order)
+    }
+
+    /// Applies what a rollback has decided: the earlier order and resources of its stacks, and the newer stacks that leave.
+    pub(super) fn go_back(&mut self, account: &Account, rollback: RollbackStacks) -> Result<()> {
+        self.selection.notices.extend(rollback.notices);
+        self.selection.warnings.extend(rollback.warnings);
+        self.selection.order(&rollback.earlier_order)?;
+        self.selection.order(&rollback.order)?;
+
+        // A newer stack is destroyed only when all others have gone back, and so have stopped using it.
+        let going_back: BTreeSet<RecordKey> = self.selection.stacks.iter().map(SelectedStack::key).collect();
+        let mut newer = Vec::new();
+        for (key, record) in rollback.newer {
+            newer.push(LeavingStack { key, record, after: going_back.clone() });
+        }
+        self.add_leaving(account, StackReason::Leaving, newer)?;
+
+        for (key, rollback_resources) in rollback.resources_by_stack {
+            if let Some(member) = self.members.get_mut(&key) {
+                member.rollback_resources = Some(rollback_resources);
+            }
+        }
+        Ok(())
     }
 
     /// Adds the deployed stacks whose templates have become empty. They are pruned, or with `--moves auto` their resources may move

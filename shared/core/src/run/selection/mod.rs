@@ -5,7 +5,7 @@
 //! | a stack joins because | see |
 //! |---|---|
 //! | the app no longer has it, and its resources move to other stacks | `former.rs` |
-//! | it did not exist at the point to which a rollback leads | `rollback.rs` |
+//! | it did not exist at the point to which a rollback leads | `leaving.rs` |
 //! | the app no longer has it, and the input asks to prune | `pruned.rs` |
 //! | its template has become empty | `leaving.rs` |
 //! | it uses values of the run, and the input asks that consumers follow | `followers.rs` |
@@ -20,7 +20,6 @@ mod leaving;
 mod members;
 mod pruned;
 pub(crate) mod pruning;
-mod rollback;
 #[cfg(test)]
 mod tests;
 
@@ -32,13 +31,13 @@ pub use self::configs::StackSettings;
 pub use self::deployed::{DeployedRevision, DeployedStacks};
 pub use self::followers::FollowerSearch;
 pub use self::members::{Member, Members};
-pub use self::rollback::RollbackStacks;
 use crate::assembly::input::{AssemblySource, DeployInput};
 use crate::assembly::{SelectedStack, Selection};
 use crate::error::Result;
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey};
 use crate::references::edges::Extract;
+use crate::run::rollback::RollbackStacks;
 use crate::state::Record;
 
 /// The record of each stack of an uploaded app, in the order of the selection. A stack that was never deployed has none.

@@ -9,7 +9,7 @@ use crate::assembly::input::DeployInput;
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::references::edges::Extract;
-use crate::run::plan::StackReason;
+use crate::run::StackReason;
 use crate::run::selection::pruning::Pruning;
 
 /// Returns the deployed stacks that belong to an app, and that its assembly does not have.

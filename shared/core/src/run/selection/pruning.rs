@@ -9,7 +9,7 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::edges::Extract;
 use crate::resource_types::holds_data;
-use crate::run::plan::StackReason;
+use crate::run::StackReason;
 use crate::state::Record;
 
 /// The stacks that an app with a name has now, and those of them that a run deploys.

@@ -3,6 +3,7 @@
 //! Single resources are planned in [`crate::stack_plan`], and all stacks together in [`super::plan`]. Start with
 //! [`UnplannedStack::plan`].
 
+mod first_deploy;
 mod inputs;
 mod planned;
 mod planning;
@@ -17,19 +18,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
+pub use self::first_deploy::note_deploy;
 pub use self::inputs::{BoundStack, PlannedStack, StackInputs};
 pub use self::planned::{Planned, StackChanges};
 pub(crate) use self::unknown_values::outputs_without_values;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::AdoptedStack;
 use crate::assembly::manifests::constructs::{path_in, shortened};
+use crate::digest::Digest;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
 use crate::name::{Account, ExportName, PhysicalId, RecordKey};
 use crate::provider::Routing;
 use crate::references::{export_state, imports};
 use crate::revision::Revision;
-use crate::run::plan::StackReason;
+use crate::run::StackReason;
+use crate::run::guards::saved_plan;
 use crate::run::stack::references::retired_exports::without;
 use crate::stack_plan;
 use crate::stack_plan::masked_responses::{self, RestoredResponses};
@@ -245,6 +249,11 @@ impl UnplannedStack {
     /// Returns the records by their paths. That of the root has the resource states of nested stacks.
     pub(crate) fn records(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
         std::iter::once((StackPath::root(), &self.record)).chain(self.nested.iter())
+    }
+
+    /// Returns the digest of the records for a saved plan. It has to be taken before any resource is moved.
+    pub fn digest_of_records(&self) -> Digest {
+        saved_plan::digest_of_records(self.records())
     }
 
     /// Returns the construct paths of the resources by their ids, as the templates of the last deploy have them.

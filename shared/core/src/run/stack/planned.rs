@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
+use super::UnplannedStack;
 use crate::address::StackPath;
 use crate::references::deleted::DeletedResources;
 use crate::references::export_state::DroppedExports;
-use crate::references::exports::{self, Difference, OutputEntries, References, Why};
-use crate::references::imports;
+use crate::references::exports::{Difference, OutputEntries, References, Why};
+use crate::references::{exports, imports};
 use crate::run::documents::plan::{PlanDocument, PlannedOutput};
 use crate::stack_plan::Plan;
 use crate::state::Record;
@@ -122,12 +123,23 @@ impl Planned {
     }
 }
 
+impl PlanDocument {
+    /// Adds the construct paths that the resources to delete had in the last deploy.
+    #[must_use]
+    pub fn with_deleted_paths(mut self, stack: &UnplannedStack) -> Self {
+        let mut paths = stack.deployed_paths();
+        self.deleted_paths =
+            self.deletes.iter().filter_map(|step| paths.remove_entry(&step.address)).collect();
+        self
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::references::exports::Withdrawal;
     use crate::references::testing::key;
-    use crate::run::steps::prepare::PreparedStack;
+    use crate::run::plan::PreparedStack;
     use crate::timestamp::Timestamp;
 
     #[test]

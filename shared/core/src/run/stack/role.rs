@@ -6,7 +6,7 @@
 use crate::address::StackPath;
 use crate::name::RoleArn;
 use crate::revision::Revision;
-use crate::run::steps::begin::note_deploy;
+use crate::run::stack::note_deploy;
 use crate::safeguard::Safeguard;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::NESTED;

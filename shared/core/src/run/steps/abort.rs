@@ -3,14 +3,14 @@
 
 use serde_json::Value;
 
-use super::begin::{Begun, retained};
-use super::finish::{Outcome, StackSummary};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Kind};
 use crate::name::RecordKey;
 use crate::provider::Open;
 use crate::references::export_state;
 use crate::references::imports::{Save, record_imports};
+use crate::run::documents::begun::{Begun, retained};
+use crate::run::documents::result::{Outcome, StackSummary};
 use crate::state::stack_records::StackRecords;
 use crate::state::{Change, Deploy, Record, tree};
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::finish::{Outcome, StackSummary};
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error};
 use crate::input::execution::StartDeploy;
@@ -15,39 +14,14 @@ use crate::input::options::{OnExportChange, Options};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::abridged;
+use crate::run::documents::result::{Outcome, StackSummary};
 use crate::run::{Run, document, rollback};
 use crate::timestamp::{Timestamp, whole_seconds};
 
 /// The time between two polls. The history of an alarm tells what has happened in between.
 const PAUSE: Duration = Duration::from_secs(20);
 
-/// What is wrong with an alarm.
-#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
-pub enum AlarmProblem {
-    #[display("the alarm `{_0}` does not exist")]
-    Missing(String),
-    #[display("the alarm `{_0}` is in the state ALARM")]
-    Alarm(String),
-    #[display("the alarm `{_0}` has been in the state ALARM")]
-    Earlier(String),
-}
-
-impl AlarmProblem {
-    /// Returns the error of a deploy that has not changed anything yet.
-    pub(crate) fn before_deploy(&self, stacks: &[RecordKey]) -> Error {
-        Error::new(Code::AlarmTriggered, format!("{self}. It is a rollback trigger of the stacks, so nothing is deployed")).hint(format!(
-            "to deploy anyway, pass other alarms or `none` to `--rollback-trigger-alarm-arns`; to undo the last deploy, run {}",
-            NextCommand::rollback(stacks)
-        ))
-    }
-
-    /// Returns the error of a deploy that has begun to change its stacks.
-    pub fn during_deploy(&self) -> Error {
-        Error::new(Code::AlarmTriggered, format!("{self}, so the deploy has failed"))
-    }
-}
-
-/// Returns the error of a run in which an alarm has gone off. `alarm` comes from [`AlarmProblem::during_deploy`].
+/// Returns the error of a run in which an alarm has gone off. `alarm` comes from [`AlarmProblem::during_deploy`](crate::run::guards::alarms::AlarmProblem::during_deploy).
 pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     let error = Error::new(Code::AlarmTriggered, alarm.message());
     if options.rollback {
@@ -71,24 +45,6 @@ pub fn error_of_stack() -> Error {
 pub fn seconds_until_poll(now: Timestamp, until: Timestamp) -> u64 {
     whole_seconds(until.since(now).min(PAUSE))
 }
-
-/// The document `interrupted.json` of a stack whose apply an alarm has ended. Its rollback is finished with those of the others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Interrupted {
-    pub execution: String,
-}
-
-document!(Interrupted, "interrupted.json", execution);
-
-/// The document `undone.json` of a stack that is rolled back, and stays locked while the run may have to roll back others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RolledBackStack {
-    pub execution: String,
-    /// The cause with which the stack ends.
-    pub error: Value,
-}
-
-document!(RolledBackStack, "undone.json", execution);
 
 /// The document `report.json` of the run `alarm-…`. Scripts wait for that run to learn how the rollback after an alarm has ended. It
 /// changes nothing, and ends as this document says.
@@ -183,6 +139,7 @@ mod tests {
     use super::*;
     use crate::references::edges::tests::key;
     use crate::run::RunOperation;
+    use crate::run::guards::alarms::AlarmProblem;
 
     #[test]
     fn the_report_fails_unless_all_stacks_are_as_before() {

@@ -1,132 +1,12 @@
-//! `begin` locks a stack and reads its records.
+//! `begin` locks a stack and reads its records, which [`Begun`](crate::run::documents::begun::Begun) describes. This module decides
+//! what goes into the record of a stack that was never deployed.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use serde::{Deserialize, Serialize};
-
-use crate::address::{ResourceAddress, StackPath};
-use crate::digest::Digest;
-use crate::input::options::is_default;
-use crate::name::ExportName;
-use crate::references::extract::by_export;
-use crate::references::imports::Reads;
-use crate::run::document;
+use crate::address::StackPath;
 use crate::run::documents::config::StackConfig;
-use crate::schema;
-use crate::stack_plan::Plan;
+use crate::run::stack::note_deploy;
+use crate::state::Deploy;
 use crate::state::stack_records::StackRecords;
-use crate::state::{CURRENT_VERSION, DeletionPolicy, Deploy, Record};
 use crate::timestamp::Timestamp;
-
-/// The document `begun.json` of a stack, which describes its records as the run found them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored document")]
-pub struct Begun {
-    pub execution: String,
-    /// The `AWS::StackId` of the stack.
-    pub stack_id: String,
-    /// The version of the record, or null if the stack was not on record.
-    pub version: Option<u64>,
-    /// The exports that an earlier run had begun to withdraw, by the path of each stack that was on record.
-    /// The resources that they name may already be deleted, so a failure of this run does not restore these
-    /// exports (requirement E26).
-    pub withdrawing: BTreeMap<StackPath, Vec<ExportName>>,
-    /// Whether an earlier run has left work that this one finishes first.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub recovers: bool,
-    /// Whether an earlier run has left moves that are not finished.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_moving: bool,
-    /// Whether the history says that the deploy before this one has failed.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_failed_deploy: bool,
-    /// See [`Deploy::is_staged`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_staged: bool,
-    /// The revision that the record has named.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revision: Option<Digest>,
-    /// What each stack had read from others before the run, by its path. A rollback restores it.
-    #[serde(default)]
-    pub reads: BTreeMap<StackPath, Reads>,
-    /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub retained: BTreeSet<ResourceAddress>,
-    /// When the run had locked all of its stacks.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub at: Timestamp,
-    /// When the stack would have expired, if `begin` has extended that. The run is planned as if it had not.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub earlier_expiry: Option<Timestamp>,
-}
-
-document!(Begun, "begun.json", execution);
-
-impl Begun {
-    /// Describes the records that a run found. `stack_id` is for a stack that has no id on record.
-    pub fn new(execution: &str, records: &StackRecords, stack_id: &str) -> Self {
-        let withdrawing = |record: &Record| by_export(record.withdrawing()).into_keys().collect();
-        Self {
-            execution: execution.to_owned(),
-            stack_id: stack_id_of(&records.record, stack_id),
-            version: records.stored(&StackPath::ROOT).map(Record::version),
-            withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
-            recovers: false,
-            has_failed_deploy: false,
-            is_moving: records.record.has_unfinished_moves(),
-            is_staged: records.record.is_staged(),
-            at: Timestamp::EPOCH,
-            earlier_expiry: None,
-            retained: retained(&records.record),
-            revision: records.revision(),
-            reads: records
-                .own()
-                .filter_map(|(path, record)| Some((path.to_owned(), Reads::from_record(record).ok()?)))
-                .collect(),
-        }
-    }
-
-    /// Returns the exports of the stack at `path` that an earlier run had withdrawn.
-    pub fn withdrawn(&self, path: &StackPath) -> &[ExportName] {
-        self.withdrawing.get(path).map(Vec::as_slice).unwrap_or_default()
-    }
-
-    /// Returns the paths of the nested stacks that were on record.
-    pub fn nested(&self) -> impl Iterator<Item = &StackPath> {
-        self.withdrawing.keys().filter(|path| !path.is_root())
-    }
-
-    /// Whether the run may call the handler of a custom resource in this stack. The plan says so, because the reports of steps
-    /// can be lost.
-    pub fn may_call_handlers(&self, plan: &Plan) -> bool {
-        let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.type_name()));
-        self.recovers
-            || plan
-                .steps()
-                .map(|step| &step.type_name)
-                .chain(earlier)
-                .any(|type_name| schema::is_custom(type_name))
-    }
-
-    /// Returns a text such as `8→9` if this run raises the record to the current version.
-    pub fn migrated(&self) -> Option<String> {
-        let from = self.version.filter(|version| *version < CURRENT_VERSION)?;
-        Some(format!("{from}→{CURRENT_VERSION}"))
-    }
-}
-
-/// Returns the ids of the resources with the deletion policy `Retain`.
-pub(crate) fn retained(record: &Record) -> BTreeSet<ResourceAddress> {
-    let states =
-        record.resource_states().filter(|(_, state)| state.deletion_policy() == Some(DeletionPolicy::Retain));
-    states.map(|(id, _)| id.to_owned()).collect()
-}
-
-/// Returns the `AWS::StackId` on record, or `made` if there is none.
-pub fn stack_id_of(record: &Record, made: &str) -> String {
-    record.deploy().map_or_else(|| made.to_owned(), |deploy| deploy.stack_id)
-}
 
 /// Notes the first deploy of a stack that has resource states, but no stored record yet. Otherwise it would
 /// pass for a stack of another tool.
@@ -162,50 +42,11 @@ pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, st
     true
 }
 
-/// Notes on the record that cdkd deploys the stack, unless the record says so already. `stored` says whether
-/// the record existed before this run. If it did and has resources, another tool has deployed the stack, and
-/// the record is kept even if this run fails (requirement E28).
-pub fn note_deploy(record: &mut Record, stored: bool, stack_id: &str) {
-    if record.deploy().is_none() {
-        let deployed = stored && !record.is_empty();
-        record.set_deploy(&Deploy {
-            stack_id: stack_id.to_owned(),
-            deployed,
-            is_taken_over: deployed,
-            ..Deploy::default()
-        });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::references::testing::{key, producer, record_of};
-    use crate::state::ResourceState;
-    use crate::state::tree::NESTED;
-    use serde_json::json;
-
-    #[test]
-    fn what_a_run_finds_is_noted() {
-        let mut root = record_of(8, "P", json!({"withdrawing": {"X": 1}}));
-        root.put_resource(&"N".into(), ResourceState::new(NESTED, "arn:n"));
-        let mut nested = producer("P~N", &["Y"]);
-        crate::references::export_state::withdraw_all(&mut nested);
-        let stored = [(StackPath::ROOT, root), ("N".into(), nested)].into();
-        let begun = Begun::new("e", &StackRecords::new(&key("P"), stored), "new");
-        assert_eq!((begun.stack_id.as_str(), begun.version), ("new", Some(8)));
-        assert_eq!(
-            (begun.withdrawn(&StackPath::ROOT), begun.withdrawn(&"N".into())),
-            (&["X".into()][..], &["Y".into()][..])
-        );
-        assert_eq!(
-            (begun.withdrawn(&"M".into()).len(), begun.nested().collect::<Vec<_>>()),
-            (0, vec![&"N".into()])
-        );
-        assert_eq!(begun.migrated().as_deref(), Some("8→9"));
-        let new = Begun::new("e", &StackRecords::new(&key("P"), BTreeMap::new()), "new");
-        assert_eq!((new.version, new.migrated(), new.nested().count()), (None, None, 0));
-    }
+    use crate::references::testing::key;
+    use crate::state::{Record, ResourceState};
 
     #[test]
     fn whose_stack_it_is() {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::apply::{DoneStep, Work};
-use super::finish::{Outcome, StackSummary};
 use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
+use crate::run::documents::done::{DoneStep, Work};
+use crate::run::documents::result::{Outcome, StackSummary};
 use crate::run::stack::BoundStack;
 use crate::stack_plan::removal::leftovers;
 use crate::stack_plan::{Operation, Plan};
@@ -88,7 +88,7 @@ pub struct Committed<'a> {
     pub left_over: bool,
     /// Whether the commit has changed more in the records than their revision.
     pub changed: bool,
-    /// See [`super::begin::Begun::migrated`].
+    /// See [`crate::run::documents::begun::Begun::migrated`].
     pub migrated: Option<String>,
 }
 

@@ -1,7 +1,7 @@
 //! Reports what the steps of a plan have done, for the result of a run.
 
-use super::apply::{DoneStep, Work};
 use crate::provider::identifiers;
+use crate::run::documents::done::{DoneStep, Work};
 use crate::stack_plan::{Counts, Operation, Plan, Step};
 use crate::state::Record;
 

@@ -3,222 +3,20 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::apply::DoneStep;
+pub use crate::compatibility::finish::{Outcome, StackReport, StackResult, StackSummary};
 use crate::error::{Cause, Error};
-use crate::name::{RecordKey, Region, StackName};
 use crate::run::documents::config::RunConfig;
-use crate::run::documents::destroy_outlook::DestroyOutlook;
-use crate::run::documents::plan::PlanDocument;
-use crate::run::{Document, Run, RunOperation, document};
-use crate::stack_plan::Counts;
+use crate::run::documents::first_items;
+use crate::run::documents::result::{ExecutionOutput, RunResult};
+use crate::run::{Document, Run, RunOperation};
 
 /// The name of the page that shows when the run did what.
 pub const TIMELINE: &str = "timeline.html";
 
 /// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
 pub const CAUSE: usize = 32_768;
-
-/// The number of items of a list that a response may have. `result.json` has all of them (requirement F8).
-const MAX_LISTED: usize = 20;
-
-/// The outcome of a stack or of a whole run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Outcome {
-    Deployed,
-    /// Nothing had to be changed: the stack was already as its template says.
-    Unchanged,
-    Destroyed,
-    /// A dry run has planned the stack.
-    Planned,
-    /// The assets were published, and nothing else was asked for.
-    Published,
-    RolledBack,
-    /// The stack failed, and some of its changes may have been made.
-    Failed,
-    /// Another stack had failed before this one could start.
-    NotStarted,
-    /// The stack is deployed. What the template no longer has stays on record, and the next run deletes it.
-    DeletesPending,
-    /// An outcome of a later version of cdkd. No run of this one has it.
-    #[serde(other)]
-    Unknown,
-}
-
-impl Outcome {
-    /// Returns the words for the outcome of a run that may have retained all resources, as the destroy within a release does.
-    /// "Destroyed" would make people fear for these.
-    pub const fn in_words_of_run(self, retains_all: bool) -> &'static str {
-        match self {
-            Self::Destroyed if retains_all => "no longer managed, kept in AWS",
-            _ => self.in_words(),
-        }
-    }
-
-    pub const fn in_words(self) -> &'static str {
-        match self {
-            Self::Deployed => "deployed",
-            Self::Unchanged => "unchanged",
-            Self::Destroyed => "destroyed",
-            Self::Planned => "planned",
-            Self::Published => "published",
-            Self::RolledBack => "rolled back",
-            Self::Failed => "failed",
-            Self::NotStarted => "not started",
-            Self::DeletesPending => "deployed, with deletes pending",
-            Self::Unknown => "unknown outcome",
-        }
-    }
-}
-
-/// What happened to a stack, as the response reports it. It has at most 500 bytes, because one
-/// payload holds the summaries of all stacks.
-#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StackSummary {
-    pub stack: StackName,
-    pub region: Region,
-    pub outcome: Outcome,
-    /// Only in a dry run: whether a deploy would change anything.
-    pub changes: Option<bool>,
-    /// How many steps the plan had. Stacks that failed or were not started have no counts.
-    pub counts: Option<Counts>,
-    /// A text such as `8→9` if the record was raised to the current version.
-    pub migrated: Option<String>,
-}
-
-impl StackSummary {
-    pub fn new(key: &RecordKey, outcome: Outcome) -> Self {
-        let RecordKey { stack, region } = key.clone();
-        Self { stack, region, outcome, changes: None, counts: None, migrated: None }
-    }
-
-    pub fn key(&self) -> RecordKey {
-        RecordKey::new(self.stack.clone(), self.region.clone())
-    }
-}
-
-/// The document `ended.json` of a stack: how its part of the run ended.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Ended {
-    pub execution: String,
-    #[serde(rename = "row")]
-    pub summary: StackSummary,
-    pub report: StackReport,
-    /// Whether it is certain that no handler of a custom resource was called, so that none has left a response or a secret.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub without_handlers: bool,
-}
-
-document!(Ended, "ended.json", execution);
-
-/// The details that are too long for a summary. `result.json` has them, and the response of the execution does not.
-#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct StackReport {
-    pub warnings: Vec<String>,
-    /// The outputs in stored form. Stacks that failed or were destroyed have none.
-    pub outputs: Option<Map<String, Value>>,
-    /// The resources on which AWS still works (requirement P31).
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub settling: Vec<String>,
-    pub steps: Vec<DoneStep>,
-    /// The steps that failed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub failed: Vec<DoneStep>,
-    /// Only failed stacks have one.
-    pub error: Option<Cause>,
-}
-
-/// The output of an execution that succeeded.
-#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ExecutionOutput {
-    pub outcome: Outcome,
-    pub stacks: Vec<StackSummary>,
-    pub notices: Vec<String>,
-    pub warnings: Vec<String>,
-    /// The key of `result.json` in the runs bucket.
-    pub result: String,
-    /// Only in a dry run: the key of `plan.txt`.
-    pub plan: Option<String>,
-    /// Only in the dry run of a deploy from an upload: the id under which exactly this plan can be deployed.
-    #[serde(rename = "planId")]
-    pub plan_id: Option<String>,
-    /// Only in the dry run of a deploy: the errors that a real one would meet.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub refusals: Vec<Cause>,
-    /// Only in the dry run of a destroy: what a real one would do.
-    pub destroy: Option<DestroyOutlook>,
-    /// The version and the commit of the functions. Version 0.1.0 has left it out.
-    #[serde(rename = "cdkdVersion")]
-    pub cdkd_version: Option<String>,
-}
-
-/// The document `result.json`: the complete result of a run.
-#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RunResult {
-    pub run: Run,
-    /// The output of the execution. A failed run has none.
-    #[serde(rename = "answer")]
-    pub response: Option<ExecutionOutput>,
-    pub outcome: Outcome,
-    pub stacks: Vec<StackResult>,
-    pub notices: Vec<String>,
-    pub warnings: Vec<String>,
-    /// The key of the page that shows where the time went (`timeline`). Only runs that did anything have one.
-    pub timeline: Option<String>,
-    /// Only in a dry run: the plans as text ([`crate::stack_plan::view`]).
-    pub shown: Option<Vec<crate::stack_plan::view::StackView>>,
-    /// Only in a dry run: the plans themselves.
-    pub plans: Option<Vec<PlanDocument>>,
-    /// Only in the dry run of a destroy: what a real one would do.
-    pub destroy: Option<DestroyOutlook>,
-    /// Only failed runs have one.
-    pub error: Option<Cause>,
-    /// The version and the commit of the functions. Version 0.1.0 has left it out.
-    #[serde(rename = "cdkdVersion")]
-    pub cdkd_version: Option<String>,
-}
-
-document!(RunResult, "result.json", run.execution);
-
-/// The summary of a stack together with its report, as `result.json` has them.
-#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StackResult {
-    #[serde(flatten)]
-    pub summary: StackSummary,
-    /// Only in a result that `cdkdctl` has merged from the runs in several accounts.
-    pub account: Option<String>,
-    pub outputs: Option<Map<String, Value>>,
-    /// See [`StackReport::settling`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub settling: Vec<String>,
-    pub steps: Option<Vec<DoneStep>>,
-    /// The steps that failed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub failed: Vec<DoneStep>,
-    pub error: Option<Cause>,
-}
-
-impl StackResult {
-    pub fn new(summary: StackSummary, report: Option<StackReport>) -> Self {
-        let has_report = report.is_some();
-        let StackReport { outputs, settling, steps, failed, error, warnings: _ } = report.unwrap_or_default();
-        Self { summary, account: None, outputs, settling, steps: has_report.then_some(steps), failed, error }
-    }
-}
-
-/// Returns the first items of a list, as many as a response may have.
-pub fn first_items<T: Clone>(list: &[T]) -> Vec<T> {
-    list.iter().take(MAX_LISTED).cloned().collect()
-}
 
 /// How a run ended: the summary of each stack, and its report if there is one.
 pub struct Ending<'a> {
@@ -424,6 +222,7 @@ fn cut(text: &str, most: usize) -> String {
 mod tests {
     use super::*;
     use crate::error::Code;
+    use crate::name::RecordKey;
 
     fn key(stack: &str) -> RecordKey {
         RecordKey::parse(stack, "us-east-1").unwrap()

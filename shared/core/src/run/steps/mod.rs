@@ -1,4 +1,7 @@
 //! The decisions of the steps of a run, in a file for each action of a function.
+//!
+//! No other module of a run uses this one, so what they share with a step belongs in [`super::documents`] or with its topic. Start with
+//! the list of steps in [`super`].
 
 pub mod abort;
 pub mod alarm_monitoring;

@@ -1,23 +1,15 @@
 //! `prepare` refuses what consumers outside of the run forbid, before any resource is touched.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::address::ResourceAddress;
-use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
-use crate::name::{ExportName, PhysicalId, RecordKey, Region, StackName};
+use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::references::export_state::DroppedExports;
-use crate::references::exports::{Difference, Why};
-use crate::references::scan::{Consumer, Scan};
-use crate::run::early::EarlyStart;
 use crate::run::moves::Move;
-use crate::run::plan::{Bound, Deployment, ReviewedPermissions, Users};
-use crate::run::queue::order;
-use crate::run::{Document, document};
-use crate::state::Record;
+use crate::run::plan::PreparedStack;
+use crate::run::{Document, document, id_in_run};
 use crate::timestamp::Timestamp;
 
 /// The document `prepared.json`: what the steps of a stack have to know about the other stacks of the run.
@@ -55,73 +47,6 @@ pub struct DroppedExport {
     pub export: ExportName,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PreparedStack {
-    /// The exports that stay until the clean-up, because other stacks of the run import them on record.
-    pub held: Vec<ExportName>,
-    /// The exports that need not stay for their importers, because another stack of the run has them already.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub taken_over: Vec<ExportName>,
-    pub warnings: Vec<String>,
-    /// The ids of the resources to replace although they have not changed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub recreate: Vec<ResourceAddress>,
-    /// The physical ids of the resources that were found by their names, and are imported.
-    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
-    pub existing: IndexMap<ResourceAddress, PhysicalId>,
-    /// The ids of the leftovers whose deletes the input allows.
-    #[serde(default, rename = "allowedLeftovers", skip_serializing_if = "Vec::is_empty")]
-    pub allowed_leftovers: Vec<ResourceAddress>,
-    /// The fingerprints of the resources that stay, because leftovers of other stacks hold them.
-    #[serde(default, rename = "heldByLeftovers", skip_serializing_if = "BTreeSet::is_empty")]
-    pub held_by_leftovers: BTreeSet<String>,
-    /// The exports that are retired, each with the stacks that import it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub retire: BTreeMap<ExportName, Vec<String>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bound: Option<Bound>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub permissions: Option<ReviewedPermissions>,
-    /// See [`crate::stack_plan::Coordination::follows_permissions`].
-    #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
-    pub follows_permissions: bool,
-    /// See [`crate::stack_plan::Coordination::awaits_dependents`].
-    #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_dependents: bool,
-    /// The resources of later stacks that name what this one deletes.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub users: Vec<Users>,
-    /// The expiry that the stack gets together with the resources that move into it.
-    #[serde(default, rename = "inheritedExpiry", skip_serializing_if = "Option::is_none")]
-    pub inherited_expiry: Option<Timestamp>,
-    /// What the stack may create before its turn.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub early: Option<EarlyStart>,
-    /// See [`crate::stack_plan::Coordination::offers`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub offers: Option<BTreeSet<String>>,
-    /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unchanged: bool,
-}
-
-impl PreparedStack {
-    /// Keeps the plan that a stack has at its turn within what was judged.
-    ///
-    /// # Errors
-    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_repeat`](crate::run::stack::UnplannedStack::check_repeat).
-    pub fn enforce(&self, deployment: &mut Deployment) -> Result<()> {
-        let Deployment { stack, planned } = deployment;
-        stack.check_repeat(planned)?;
-        if let Some(bound) = &self.bound {
-            bound.enforce(&mut planned.plan)?;
-        }
-        self.permissions
-            .as_ref()
-            .map_or(Ok(()), |permissions| permissions.check(&planned.plan, &stack.record))
-    }
-}
-
 impl Prepared {
     pub fn new(execution: &str, dropped: &DroppedExports, stacks: BTreeMap<String, PreparedStack>) -> Self {
         let dropped = dropped.iter().map(|(key, export)| DroppedExport {
@@ -149,7 +74,7 @@ impl Prepared {
     }
 
     pub fn for_stack(&self, key: &RecordKey) -> PreparedStack {
-        self.stacks.get(&order::id(key)).cloned().unwrap_or_default()
+        self.stacks.get(&id_in_run(key)).cloned().unwrap_or_default()
     }
 }
 
@@ -170,40 +95,24 @@ impl ForeignExports {
     }
 }
 
-/// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but
-/// other stacks of the run import them until they are deployed themselves. `found` are the consumers of what
-/// the stack takes away, and `inside` says whether this run deploys a consumer.
-pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) -> bool) -> Vec<ExportName> {
-    let within = found.exports_within(inside);
-    let gone = difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
-    gone.filter(|gone| within.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
-}
-
-/// Returns an error if the stack may not be destroyed, because it has termination protection (requirement P13).
-pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
-    record.deploy().is_some_and(|deploy| deploy.termination_protection).then(|| {
-        Error::new(Code::TerminationProtected, format!("{key} has termination protection enabled"))
-            .hint("deploy it with `terminationProtection: false`, then destroy it")
-            .detail("stack", key.stack.as_str())
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::references::exports::Withdrawal;
+    use crate::error::Code;
+    use crate::references::exports::{Difference, Why, Withdrawal};
     use crate::references::extract::RecordReferences;
     use crate::references::scan;
     use crate::references::testing::{consumer, key, record};
+    use crate::run::plan::{held, protection};
 
     #[test]
     fn what_is_prepared_is_read_back() {
         let held =
             PreparedStack { held: vec!["X".into()], warnings: vec!["w".into()], ..PreparedStack::default() };
         let dropped: DroppedExports = [(key("P"), "X".into())].into();
-        let stacks: BTreeMap<_, _> = [(order::id(&key("P")), held.clone())].into();
+        let stacks: BTreeMap<_, _> = [(id_in_run(&key("P")), held.clone())].into();
         let prepared = Prepared::new("e", &dropped, stacks);
         assert_eq!(
             json!(prepared)["released"],

@@ -8,17 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use super::begin::stack_id_of;
 use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
 use crate::error::Result;
-use crate::graph::reachable;
 use crate::name::{ExportName, RecordKey};
-use crate::references::exports::{self, Published};
+use crate::references::exports::Published;
 use crate::references::extract::by_export;
 use crate::references::imports::{Reads, Save, record_imports};
-use crate::references::{export_state, origins};
+use crate::references::{export_state, exports, origins};
 use crate::revision::EncodedRevision;
+use crate::run::documents::begun::stack_id_of;
 use crate::run::stack::BoundStack;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::changes::snapshots;
@@ -26,7 +25,8 @@ use crate::stack_plan::rollback::resources::{ResourceIdentities, resource_identi
 use crate::stack_plan::values::provenance::{Tracer, fingerprint};
 use crate::stack_plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in};
 use crate::state::stack_records::StackRecords;
-use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
+use crate::state::tree::with_sources;
+use crate::state::{DeletionPolicy, Deploy, Provenances, Record};
 use crate::template::{StackTree, ValueSources};
 use crate::timestamp::Timestamp;
 
@@ -184,18 +184,6 @@ impl Evaluation {
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
         self.stacks.values().flat_map(|stack| &stack.published.warnings)
     }
-}
-
-/// Returns these ids, those of the nested stacks around them, and those of all that they were built on.
-pub(crate) fn with_sources(
-    record: &Record,
-    ids: impl IntoIterator<Item = ResourceAddress>,
-) -> BTreeSet<ResourceAddress> {
-    let sources = |address: &ResourceAddress| {
-        let needs = record.view(address).into_iter().flat_map(ResourceState::depends_on);
-        needs.cloned().chain(address.ancestors()).collect()
-    };
-    reachable(ids, sources).into_iter().collect()
 }
 
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use super::prepare::PreparedStack;
 use crate::error::Result;
 use crate::name::{ExportName, RecordKey};
 use crate::protocol::handshake::HandshakeResult;
 use crate::provider::Routing;
 use crate::references::exports::Why;
 use crate::run::documents::config::RunConfig;
+use crate::run::plan::PreparedStack;
 use crate::run::stack::{FoundRecords, Planned};
 use crate::stack_plan::live::owners::{leave_to_others, removes_accepted_items};
 use crate::stack_plan::live::resource::Resource;

@@ -1,6 +1,6 @@
 //! Checks that no thing goes which the plan did not name or another stack imports, and notes those that a result leaves in AWS.
 
-use cdkd_core::run::steps::apply::{DoneStep, Work};
+use cdkd_core::run::documents::done::{DoneStep, Work};
 use cdkd_core::stack_plan::{Operation, Step};
 use cdkd_core::state::ResourceState;
 

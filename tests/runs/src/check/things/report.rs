@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::done::{Done, DoneStep};
 use cdkd_core::run::documents::plan::PlanDocument;
-use cdkd_core::run::steps::apply::{Done, DoneStep};
 use cdkd_core::stack_plan::Plan;
 use serde::Deserialize as _;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_core::run::steps::apply::{DoneStep, Work};
+use cdkd_core::run::documents::done::{DoneStep, Work};
 use serde_json::{Value, json};
 
 use super::Report;

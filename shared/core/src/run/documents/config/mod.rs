@@ -27,9 +27,7 @@ use crate::references::edges::{Edge, EdgeKind};
 use crate::revision::history::RunKind;
 use crate::run::guards::Guards;
 use crate::run::guards::saved_plan::SavedPlan;
-use crate::run::plan::{Action, StackReason};
-use crate::run::queue::order;
-use crate::run::{Run, document};
+use crate::run::{Action, Run, StackReason, document, id_in_run};
 use crate::stack_plan::Retained;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::{AppMembership, Record};
@@ -130,7 +128,7 @@ pub struct StackOfLevel {
 impl StackOfLevel {
     pub fn new<'k>(key: &RecordKey, needs: impl IntoIterator<Item = &'k RecordKey>) -> Self {
         let RecordKey { stack, region } = key.clone();
-        Self { stack, region, needs: needs.into_iter().map(order::id).collect() }
+        Self { stack, region, needs: needs.into_iter().map(id_in_run).collect() }
     }
 
     pub fn key(&self) -> RecordKey {
@@ -240,9 +238,9 @@ impl RunConfig {
     /// Returns the stacks of the run for which one waits, directly or through others.
     pub fn before(&self, key: &RecordKey) -> Vec<RecordKey> {
         let stacks: BTreeMap<String, &StackOfLevel> =
-            self.levels.iter().flatten().map(|stack| (order::id(&stack.key()), stack)).collect();
+            self.levels.iter().flatten().map(|stack| (id_in_run(&stack.key()), stack)).collect();
         let needs = |id: &String| stacks.get(id).map(|stack| stack.needs.clone()).unwrap_or_default();
-        let all = reachable(needs(&order::id(key)), needs);
+        let all = reachable(needs(&id_in_run(key)), needs);
         all.iter().filter_map(|id| stacks.get(id)).map(|stack| stack.key()).collect()
     }
 
@@ -272,7 +270,7 @@ impl RunConfig {
     /// Returns the edges by which the stacks of the run wait for each other.
     pub fn order(&self) -> Vec<Edge> {
         let keys: BTreeMap<String, RecordKey> =
-            self.stacks().into_iter().map(|key| (order::id(&key), key)).collect();
+            self.stacks().into_iter().map(|key| (id_in_run(&key), key)).collect();
         let mut edges = Vec::new();
         for stack in self.levels.iter().flatten() {
             for producer in stack.needs.iter().filter_map(|need| keys.get(need)) {

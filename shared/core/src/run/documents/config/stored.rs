@@ -23,8 +23,7 @@ use crate::revision::history::RunKind;
 use crate::run::guards::rules::Rules;
 use crate::run::guards::saved_plan::{Basis, SavedPlan};
 use crate::run::guards::{ApprovedPlan, DataGuard, Guards};
-use crate::run::plan::StackReason;
-use crate::run::queue::order::id;
+use crate::run::{StackReason, id_in_run};
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::AppMembership;
 
@@ -75,7 +74,7 @@ impl From<StoredTask> for DeployTask {
     fn from(stored: StoredTask) -> Self {
         let StoredTask { options, mut review, pending_outputs, kind, claims, mut stacks } = stored;
         for stack in &mut stacks {
-            stack.unnamed_stage = review.unnamed_stages.remove(&id(&stack.key()));
+            stack.unnamed_stage = review.unnamed_stages.remove(&id_in_run(&stack.key()));
         }
         Self {
             options,
@@ -117,7 +116,8 @@ impl From<DeployTask> for StoredTask {
             to_save,
             refusals,
         } = task;
-        let unnamed_stage = |stack: &StackConfig| Some((id(&stack.key()), stack.unnamed_stage.clone()?));
+        let unnamed_stage =
+            |stack: &StackConfig| Some((id_in_run(&stack.key()), stack.unnamed_stage.clone()?));
         let review = ReviewField {
             require_approval: guards.approval,
             stops_to_ask: guards.stops_to_ask,

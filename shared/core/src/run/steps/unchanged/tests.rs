@@ -7,6 +7,7 @@ use crate::name::Account;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::{Ahead, PlannedStacks};
 use crate::run::documents::config::StackConfig;
+use crate::run::plan::Certainty;
 use crate::run::stack::{BoundStack, DeployedTemplates, FoundRecords, StackInputs};
 use crate::stack_plan::view;
 use crate::state::stack_id::placeholder_stack_id;
@@ -222,5 +223,5 @@ fn a_stack_needs_what_the_unchanged_stacks_before_it_need() {
     let stacks =
         ["B", "C"].map(|name| (StackSummary::new(&key(name), Outcome::Unchanged), StackReport::default()));
     let bypass = UnchangedStacks { execution: String::new(), stacks: stacks.into() }.bypass(&levels);
-    assert_eq!(bypass, [(key("D"), ["A", "X"].map(|name| id(&key(name))).into())].into());
+    assert_eq!(bypass, [(key("D"), ["A", "X"].map(|name| id_in_run(&key(name))).into())].into());
 }
