@@ -12,7 +12,7 @@ use cdkd_core::run::documents::first_items;
 use cdkd_core::run::documents::plan::PlanDocument;
 use cdkd_core::run::documents::result::{ExecutionOutput, Outcome, RunResult, StackResult, StackSummary};
 use cdkd_core::run::guards::saved_plan::SavedPlan;
-use cdkd_core::run::plan::masked::mask_earlier_secrets;
+use cdkd_core::run::plan::view::masked::mask_earlier_secrets;
 use cdkd_core::run::plan::{StackPlan, Timing};
 use cdkd_core::run::{Document as _, Run, StackRef, id_in_run};
 use cdkd_core::stack_plan::view::StackView;

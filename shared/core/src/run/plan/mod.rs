@@ -1,58 +1,46 @@
-//! The plan of a whole run: its stacks, why each is there, their steps, and the edges between them.
+//! The plan of a whole run: its stacks, their steps, the edges between them, and all that speaks against it.
 //!
-//! [`RunPlanner`] makes that of a deploy, and [`RunPlan::for_destroy`] that of a destroy. [`judge()`] returns all that speaks against it.
-//! A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ only in what they do with the verdict. Everything
-//! that people and the review function see is made from [`RunPlan::views`].
+//! Each stack is planned in [`super::stack`], and the steps of the run only act on the verdict. Start with [`RunPlanner`], which makes the
+//! plan of a deploy; [`RunPlan::for_destroy`] makes that of a destroy.
 //!
-//! `RunPlan::required_reads` says what `resolve` has to read of other stacks, CloudFormation and alarms. The verdict also has a `Bound`
-//! for each stack: the most that it may do when it is planned again in its turn. `consumers` refuses to delete what is in use, `data`
-//! refuses a loss of data, `guards` has the approvals, and `owners` decides which app owns a stack.
+//! [`judge()`] returns the verdict, from the files in `checks/`. A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ
+//! only in what they do with it. `RunPlan::required_reads` says what `resolve` has to read for it of other stacks, CloudFormation and alarms.
+//! The verdict also has a [`Bound`] for each stack: the most that it may do when it is planned again in its turn.
+//!
+//! Everything that people and the review function see is made from [`RunPlan::views`].
 
-mod alarms;
-mod bound;
 mod certainty;
-mod consumers;
-mod data;
-mod dependents;
+mod checks;
 mod destroy;
-mod dry_run;
-mod external_state;
 mod feedback;
 mod held_by_leftovers;
-mod judge;
-pub mod masked;
 mod names;
-mod owners;
 mod parameters;
 mod planner;
 mod prepared_stack;
-mod readers;
-mod snapshots;
-mod successors;
 #[cfg(test)]
 mod tests;
-mod view_context;
-mod views;
+pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::bound::{Bound, ReviewedPermissions};
 pub use self::certainty::Certainty;
-pub use self::consumers::{check_destroy, held};
-pub use self::dependents::Users;
+pub use self::checks::bound::{Bound, ReviewedPermissions};
+pub use self::checks::consumers::{check_destroy, held};
+pub use self::checks::dependents::Users;
+pub use self::checks::external_state::RequiredReads;
+pub use self::checks::external_state::{ExternalState, Prediction, Timing, UpdateReads};
+pub use self::checks::judge::{Refusal, Verdict, judge, judge_owners};
+pub use self::checks::owners::{DoomedResource, SharedWithCloudFormation};
+pub use self::checks::readers::{warning_of_destroy, warning_of_proxy_readers};
+pub(crate) use self::checks::successors::FormerProducers;
 pub use self::destroy::{FoundStack, protection};
-pub use self::dry_run::Objections;
-pub use self::external_state::RequiredReads;
-pub use self::external_state::{ExternalState, Prediction, Timing, UpdateReads};
 pub use self::feedback::PlanFeedback;
 pub use self::held_by_leftovers::mark_held_by_leftovers;
-pub use self::judge::{Refusal, Verdict, judge, judge_owners};
 pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
-pub use self::owners::{DoomedResource, SharedWithCloudFormation};
 pub use self::planner::RunPlanner;
 pub use self::prepared_stack::PreparedStack;
-pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
-pub(crate) use self::successors::FormerProducers;
+pub use self::view::dry_run::Objections;
 use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
 use crate::protocol::handshake::StackIntent;

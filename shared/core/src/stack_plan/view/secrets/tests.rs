@@ -8,7 +8,7 @@ use crate::name::RecordKey;
 use crate::references::imported::later_value;
 use crate::render::plan::{Remarks, markdown, page, report};
 use crate::run::documents::plan::{PlanDocument, PlannedOutput};
-use crate::run::plan::masked::mask_earlier_secrets;
+use crate::run::plan::view::masked::mask_earlier_secrets;
 use crate::stack_plan::view::{Exported, Published, ViewContext, differences, name_imports, view};
 
 const REFERENCE: &str = "{{resolve:secretsmanager:db:SecretString:password}}";

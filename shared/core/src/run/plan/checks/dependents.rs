@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::snapshots::deletes_for_certain;
-use super::{RunPlan, StackPlan};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::json;
@@ -15,6 +14,7 @@ use crate::name::{ExportName, RecordKey};
 use crate::references::deleted::DeletedResources;
 use crate::references::edges::{EdgeKind, Edges};
 use crate::resource_types::facts;
+use crate::run::plan::{RunPlan, StackPlan};
 use crate::stack_plan::Step;
 use crate::stack_plan::values::regional_exports;
 use crate::state::Record;
@@ -83,7 +83,7 @@ impl StackPlan {
 
 impl RunPlan<'_> {
     /// Returns the resources in later stacks that the run updates or removes, so that they no longer name what a stack deletes.
-    pub(super) fn users(&self, stack: &StackPlan) -> Vec<Users> {
+    pub(crate) fn users(&self, stack: &StackPlan) -> Vec<Users> {
         if !stack.may_delete() {
             return Vec::new();
         }

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::dependents::has_used;
-use super::{Deployment, ExternalState, RunPlan, StackPlan};
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
@@ -23,6 +22,7 @@ use crate::references::scan;
 use crate::run::Action;
 use crate::run::guards::plan_outline::PlanOutline;
 use crate::run::guards::saved_plan::Basis;
+use crate::run::plan::{Deployment, ExternalState, RunPlan, StackPlan};
 use crate::schema::is_custom;
 use crate::stack_plan::removal::companions::deleted_target;
 use crate::stack_plan::view::{self, ReaderEffect};
@@ -84,7 +84,7 @@ impl StackPlan {
     }
 
     /// Returns the resources that the plan deletes, or may delete.
-    pub(super) fn deleted(&self) -> DeletedResources {
+    pub(crate) fn deleted(&self) -> DeletedResources {
         DeletedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
     }
 
@@ -201,7 +201,7 @@ impl Deployment {
 
 impl RunPlan<'_> {
     /// Whether the deletes of a stack have to wait for other stacks, beyond what exports demand.
-    pub(super) fn awaits_dependents(&self, stack: &StackPlan) -> bool {
+    pub(crate) fn awaits_dependents(&self, stack: &StackPlan) -> bool {
         let key = stack.key();
         if stack.reason().leaves() && self.stacks.len() > 1 {
             return true;
@@ -246,7 +246,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks that keep an old value of a stack, or lose what it names, because the run gives them no other.
-    pub(super) fn affected_readers(
+    pub(crate) fn affected_readers(
         &self,
         stack: &StackPlan,
         external: &ExternalState<'_>,
@@ -394,7 +394,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks outside of the run that have an edge of one of these kinds to a stack.
-    pub(super) fn outside_dependents(
+    pub(crate) fn outside_dependents(
         &self,
         key: &RecordKey,
         edges: &Edges,

@@ -1,9 +1,9 @@
 //! A dry run does not stop at a refusal. It shows the whole plan, with each refusal beside the stack that it is about.
 
-use super::{Refusal, RunPlan, Verdict};
 use crate::error::{Cause, Code, Error};
 use crate::references::scan;
 use crate::run::documents::constructs::Constructs;
+use crate::run::plan::{Refusal, RunPlan, Verdict};
 use crate::run::{Action, id_in_run};
 use crate::stack_plan::view::REFUSED;
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::{Deployment, ExternalState, RunPlan};
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::protocol::handshake::StackIntent;
@@ -11,7 +10,7 @@ use crate::references::export_state::lock_of;
 use crate::references::exports::{Difference, Why, Withdrawal};
 use crate::references::scan::{Consumer, Intent, Scan};
 use crate::references::{dependents, export_state, proxy, scan};
-use crate::run::plan::PreparedStack;
+use crate::run::plan::{Deployment, ExternalState, PreparedStack, RunPlan};
 
 impl Deployment {
     /// Returns the exports that all of their importers lose.

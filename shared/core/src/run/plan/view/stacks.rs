@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::snapshots::warnings_of;
-use super::{Deployment, ExternalState, RunPlan, Work};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::moves::Move;
+use crate::run::plan::checks::snapshots::warnings_of;
+use crate::run::plan::{Deployment, ExternalState, RunPlan, Work};
 use crate::run::{Action, StackReason};
 use crate::stack_plan::denying;
 use crate::stack_plan::view::{
@@ -17,7 +17,7 @@ use crate::stack_plan::view::{
 
 impl Deployment {
     /// Returns the exports that are shown with their consumers, because they change or go.
-    pub(super) fn shown_exports(&self) -> Vec<ExportName> {
+    pub(crate) fn shown_exports(&self) -> Vec<ExportName> {
         let difference = self.planned.difference();
         difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect()
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Deployment, DoomedResource, Paths, RunPlan, SharedWithCloudFormation, StackPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind, Extract};
@@ -15,6 +14,9 @@ use crate::references::scan::Scan;
 use crate::run::Action;
 use crate::run::guards::alarms::AlarmProblem;
 use crate::run::moves::unfinished::{destinations, former_stacks};
+use crate::run::plan::{
+    Deployment, DoomedResource, Paths, RunPlan, SharedWithCloudFormation, StackPlan, Work,
+};
 use crate::stack_plan::view::hotfixes::StackHotfixes;
 use crate::state::Record;
 use crate::state::lock::Lock;
@@ -29,7 +31,7 @@ pub enum Timing {
     BeforeHandshake,
 }
 
-/// What [`judge`](super::judge()) and [`RunPlan::views`] need.
+/// What [`judge`](crate::run::plan::judge()) and [`RunPlan::views`] need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredReads {
     /// Whether the records of all regions are needed.
@@ -89,7 +91,7 @@ pub struct ExternalState<'s> {
     pub not_imported: &'s [RecordKey],
     /// What is wrong with the alarms of the run, or why they could not be looked at.
     pub alarm: Option<Result<AlarmProblem>>,
-    /// The response of the review function or why there is none, once [`Verdict::reviewer`](super::Verdict::reviewer) was asked.
+    /// The response of the review function or why there is none, once [`Verdict::reviewer`](crate::run::plan::Verdict::reviewer) was asked.
     pub review: Option<Result<Value, String>>,
     /// The time.
     pub now: Timestamp,

@@ -2,11 +2,11 @@
 
 use indexmap::IndexSet;
 
-use super::names::Names;
-use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::next_command::NextCommand;
 use crate::resource_types::companion;
+use crate::run::plan::names::Names;
+use crate::run::plan::{RunPlan, StackPlan};
 use crate::stack_plan::identity::kind_of;
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
@@ -89,7 +89,7 @@ impl Loss<'_> {
 impl RunPlan<'_> {
     /// Marks the updates for which only AWS knows whether they need a replacement. They are tried, and fail
     /// instead of losing data.
-    pub(super) fn refuse_uncertain_replacements(&mut self) {
+    pub(crate) fn refuse_uncertain_replacements(&mut self) {
         let uncertain = self.forbidden_losses(false).into_iter().filter(|loss| is_left_to_aws(loss.step));
         let uncertain: Vec<_> =
             uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Deployment, RunPlan, StackPlan};
 use crate::address::ResourceAddress;
 use crate::json;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
@@ -13,6 +12,7 @@ use crate::references::contains_name;
 use crate::references::edges::Edge;
 use crate::references::imports::Reads;
 use crate::resource_types::{companion, facts, holds_data, holds_data_of_app, is_of_iam};
+use crate::run::plan::{Deployment, RunPlan, StackPlan};
 use crate::schema;
 use crate::stack_plan::identity::kind_of;
 use crate::stack_plan::rollback::resources::published_resources;
@@ -30,7 +30,7 @@ struct NewStore {
 
 impl RunPlan<'_> {
     /// Sets [`Step::has_empty_successor`].
-    pub(super) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
+    pub(crate) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
         let outside = former_producers.values().flat_map(stores).map(|(_, store)| store);
         let given_up: Vec<&ResourceState> = outside.filter(|store| self.stops_using(store)).collect();
         let mut deletes = self.stacks.iter().flat_map(|stack| &stack.plan().deletes);
@@ -119,7 +119,7 @@ impl NewStore {
 
 impl Deployment {
     /// Returns the stacks from which this one stops to read a value.
-    pub(super) fn former_producers(&self) -> BTreeSet<RecordKey> {
+    pub(crate) fn former_producers(&self) -> BTreeSet<RecordKey> {
         let mut ending = Reads::default();
         for (_, record) in self.stack.records() {
             let reads = Reads::from_record(record).unwrap_or_default();

@@ -1,9 +1,9 @@
 //! Says before a deploy what the rollback after an alarm could not bring back, and which alarms the deploy takes away.
 
-use super::{RunPlan, StackPlan};
 use crate::input::triggers::RollbackTriggers;
 use crate::next_command::NextCommand;
 use crate::resource_types::facts;
+use crate::run::plan::{RunPlan, StackPlan};
 use crate::schema;
 use crate::stack_plan::changes::update_route;
 use crate::stack_plan::{Operation, Step};
@@ -27,7 +27,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns what the plan of a stack means for the alarms of the run.
-    pub(super) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
+    pub(crate) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
         let Some(triggers) = &self.guards.triggers else { return Vec::new() };
         let mut warnings: Vec<String> =
             stack.plan().steps().filter_map(|step| lost_trigger(step, triggers)).collect();

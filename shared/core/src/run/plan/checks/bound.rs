@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
-use super::StackPlan;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
 use crate::run::guards::Guards;
 use crate::run::guards::saved_plan::outdated;
+use crate::run::plan::StackPlan;
 use crate::stack_plan::removal::losses::{breaks_protection, is_left_to_aws, loses_data};
 use crate::stack_plan::{Operation, Phase, Plan, Step, permission_changes};
 use crate::state::Record;
@@ -43,7 +43,7 @@ struct ApprovedChanges {
 
 impl Bound {
     /// Returns the bound that follows from a plan which has passed the guards.
-    pub(super) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
+    pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
         if !binds_removals && !guards.guards_data(&plan.key) && !plan.steps().any(breaks_protection) {
@@ -127,7 +127,7 @@ pub struct ReviewedPermissions {
 
 impl ReviewedPermissions {
     /// Returns the permissions of a plan which has passed the guards, if wider ones need an approval.
-    pub(super) fn from_plan(guards: &Guards, stack: &StackPlan) -> Option<Self> {
+    pub(crate) fn from_plan(guards: &Guards, stack: &StackPlan) -> Option<Self> {
         let plan = stack.plan();
         if guards.approval != Approval::Broadening {
             return None;

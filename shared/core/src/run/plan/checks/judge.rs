@@ -7,7 +7,6 @@ use serde_json::json;
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers};
 use super::snapshots::{StrandedSnapshot, warnings_of};
-use super::{Deployment, ExternalState, Prediction, RunPlan, StackPlan, Work};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
@@ -19,7 +18,9 @@ use crate::run::guards::rules::{id_of_destroy, verdict};
 use crate::run::guards::saved_plan::{check_bases, id_of};
 use crate::run::moves::expiring_stacks;
 use crate::run::moves::unfinished::{unfinished_departure, unfinished_move};
-use crate::run::plan::{PreparedStack, protection};
+use crate::run::plan::{
+    Deployment, ExternalState, Prediction, PreparedStack, RunPlan, StackPlan, Work, protection,
+};
 use crate::run::selection::Records;
 use crate::run::{Action, StackReason, id_in_run};
 use crate::stack_plan::removal::losses::loses_data;

@@ -1,10 +1,10 @@
 //! Refuses what would take a stack from its app, a resource from CloudFormation, or data from its protection.
 
-use super::{ExternalState, RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::next_command::NextCommand;
 use crate::resource_types::{holds_data, holds_data_of_app};
+use crate::run::plan::{ExternalState, RunPlan, StackPlan};
 use crate::run::{Action, StackReason};
 use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::stack_plan::removal::losses::destroys_data;
@@ -35,7 +35,7 @@ pub struct SharedWithCloudFormation {
 impl StackPlan {
     /// Returns some of the resources that the plan deletes, if it removes the stack or loses data. Leftovers come first, and then
     /// those with data.
-    pub(super) fn doomed(&self) -> Vec<DoomedResource> {
+    pub(crate) fn doomed(&self) -> Vec<DoomedResource> {
         let deletes = |step: &&Step| {
             matches!(step.operation, Operation::Delete | Operation::Replace)
                 && !step.retains()

@@ -5,11 +5,11 @@
 
 use serde_json::Value;
 
-use super::{RunPlan, StackPlan};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::references::deleted::DeletedResources;
+use crate::run::plan::{RunPlan, StackPlan};
 use crate::stack_plan::changes::snapshots::{Capture, has_sources};
 use crate::stack_plan::{Operation, Step};
 
@@ -20,7 +20,7 @@ struct ResourceInRun<'p> {
     id: &'p ResourceAddress,
 }
 
-pub(super) struct StrandedSnapshot<'p> {
+pub(crate) struct StrandedSnapshot<'p> {
     snapshot: ResourceInRun<'p>,
     /// The function, API or state machine that loses the name.
     source: ResourceInRun<'p>,
@@ -53,7 +53,7 @@ impl StrandedSnapshot<'_> {
 }
 
 /// Returns the warnings about those of the snapshots in a stack that refuse nothing.
-pub(super) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) -> Vec<String> {
+pub(crate) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) -> Vec<String> {
     let own = stranded.iter().filter(|snapshot| snapshot.snapshot.key == key && snapshot.refusal().is_none());
     own.map(|snapshot| format!("{}; {}", snapshot.message(), snapshot.hint())).collect()
 }
@@ -63,7 +63,7 @@ pub(super) fn deletes_for_certain(step: &Step) -> bool {
 }
 
 impl RunPlan<'_> {
-    pub(super) fn stranded_snapshots(&self) -> Vec<StrandedSnapshot<'_>> {
+    pub(crate) fn stranded_snapshots(&self) -> Vec<StrandedSnapshot<'_>> {
         let mut stranded = Vec::new();
         let deleting: Vec<_> =
             self.stacks.iter().filter(|stack| stack.plan().steps().any(deletes_for_certain)).collect();
