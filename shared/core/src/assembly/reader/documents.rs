@@ -1,0 +1,98 @@
+//! Parses the documents of a stack that the reader has so far.
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+
+use super::AssemblyReader;
+use crate::address::StackPath;
+use crate::assembly::archive::path::folder;
+use crate::assembly::limits::MAX_NESTED_STACKS;
+use crate::assembly::manifests::asset_manifest::AssetManifest;
+use crate::assembly::manifests::lookups::Traces;
+use crate::assembly::manifests::metadata::{Level, Metadata};
+use crate::assembly::manifests::tree::AssemblyStack;
+use crate::assembly::manifests::validation;
+use crate::assembly::templates::nested::{NestedTemplate, nested_template_paths};
+use crate::error::{Code, Error, Result};
+
+impl AssemblyReader {
+    /// Returns the asset manifests of a stack once all are there. One that cannot be parsed is reported at the end.
+    pub(super) fn asset_manifests(&self, stack: &AssemblyStack) -> Option<Vec<AssetManifest>> {
+        let read = stack.asset_manifests.iter().map(|path| Some((path, self.documents.get(path)?)));
+        let read: Vec<(&String, &Vec<u8>)> = read.collect::<Option<_>>()?;
+        Some(
+            read.into_iter()
+                .filter_map(|(path, manifest)| AssetManifest::parse(manifest, path).ok())
+                .collect(),
+        )
+    }
+
+    /// Returns the templates of all stacks that are nested in `stack`, by their paths (see
+    /// [`crate::state::tree`]), and the files of templates that have to be read before more can be found.
+    pub(super) fn nested_templates(
+        &self,
+        stack: &AssemblyStack,
+    ) -> Result<(IndexMap<StackPath, NestedTemplate>, BTreeSet<String>)> {
+        let mut found = IndexMap::new();
+        let mut missing = BTreeSet::new();
+        let root = &stack.artifact.template;
+        let (Some(manifests), Some(template)) = (self.asset_manifests(stack), self.documents.get(root))
+        else {
+            return Ok((found, missing));
+        };
+        let mut to_read = vec![(StackPath::ROOT, template.as_slice())];
+        while let Some((path, template)) = to_read.pop() {
+            for (logical_id, file) in nested_template_paths(template, folder(root), &manifests)? {
+                if found.len() >= MAX_NESTED_STACKS {
+                    return Err(Error::new(
+                        Code::AssemblyTooLarge,
+                        format!("stack {} has more than {MAX_NESTED_STACKS} nested stacks", stack.label()),
+                    )
+                    .hint("check whether a template nests itself, directly or through other templates"));
+                }
+                let path = path.child(&logical_id);
+                match self.documents.get(&file) {
+                    Some(template) => {
+                        found.insert(path.clone(), NestedTemplate { file, template: template.clone() });
+                        to_read.push((path, template));
+                    }
+                    None => {
+                        missing.insert(file);
+                    }
+                }
+            }
+        }
+        Ok((found, missing))
+    }
+
+    pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> Traces<'_> {
+        let (nested, _) = self.nested_templates(stack).unwrap_or_default();
+        let templates = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);
+        let paths = templates.chain(&stack.asset_manifests);
+        let documents = paths.filter_map(|path| self.documents.get(path)).map(Vec::as_slice).collect();
+
+        let annotations = self.metadata(stack).map(|metadata| metadata.annotations).unwrap_or_default();
+        let report = self.documents.get(validation::REPORT);
+        let has_errors = annotations.iter().any(|annotation| annotation.level == Level::Error)
+            || report.is_some_and(|report| validation::has_error_in(report, &stack.artifact.display_name));
+        Traces { documents, has_errors }
+    }
+
+    /// Returns a document that has been supplied.
+    pub(super) fn document(&self, path: &str) -> Result<&[u8]> {
+        self.documents
+            .get(path)
+            .map(Vec::as_slice)
+            .ok_or_else(|| Error::new(Code::InternalError, format!("`{path}` has not been read")))
+    }
+
+    /// Returns the metadata of a stack, from the manifest and from the separate file.
+    pub(super) fn metadata(&self, stack: &AssemblyStack) -> Result<Metadata> {
+        let mut metadata = stack.artifact.metadata.clone();
+        if let Some(path) = &stack.artifact.metadata_file {
+            metadata.merge(Metadata::parse(self.document(path)?, path)?);
+        }
+        Ok(metadata)
+    }
+}

@@ -1,0 +1,145 @@
+//! Checks the selected stacks when all documents are read, and puts each together.
+
+use super::AssemblyReader;
+use crate::address::StackPath;
+use crate::assembly::manifests::asset_manifest::AssetManifest;
+use crate::assembly::manifests::manifest::TemplateFacts;
+use crate::assembly::manifests::metadata::{Level, Metadata};
+use crate::assembly::manifests::tree::AssemblyStack;
+use crate::assembly::manifests::{constructs, lookups, validation};
+use crate::assembly::stacks::select::{StackToDeploy, unnamed_stage};
+use crate::assembly::stacks::selection::{MAX_LISTED, SelectedStack, Selection};
+use crate::error::{Code, Error, Result, TemplateLocation};
+
+impl AssemblyReader {
+    /// Returns the selected stacks with their documents, in the order in which they are deployed.
+    ///
+    /// Fails with `MissingContext`, with `CircularDependency`, with `AssemblyHasErrors`, with `InvalidTemplate` if a template is not
+    /// a JSON object, and with `InvalidAssembly` or `UnsupportedAssemblyVersion` because of an asset manifest
+    /// or metadata.
+    pub fn finish(self) -> Result<Selection> {
+        let (Some(selector), true) = (&self.selector, self.needed.is_empty()) else {
+            return Err(Error::new(
+                Code::InternalError,
+                "cdkd used the cloud assembly before it had read all of it",
+            ));
+        };
+        let selected: Vec<&AssemblyStack> =
+            selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
+        lookups::check(&selector.assembly, &selected, |stack| self.traces_of_lookups(stack))?;
+
+        let mut selection = Selection {
+            notices: selector.notices.clone(),
+            expected_exports: selector.expected_exports.clone(),
+            ..Selection::default()
+        };
+        for (index, stack) in selector.assembly.stacks.iter().enumerate() {
+            if let Some(key) = selector.key_in_own_account(index) {
+                selection.stack_paths.insert(key.clone(), stack.artifact.display_name.clone());
+                selection.app.insert(key);
+            }
+        }
+
+        let mut errors = Vec::new();
+        for to_deploy in selector.finish()? {
+            let Some(stack) = selector.assembly.stacks.get(to_deploy.index) else { continue };
+            let metadata = self.metadata(stack)?;
+            for note in &metadata.annotations {
+                let text = format!("{} (stack {}): {}", note.construct, stack.label(), note.text);
+                match note.level {
+                    Level::Warning => selection.warnings.push(text),
+                    Level::Error => errors.push(text),
+                }
+            }
+            let location = TemplateLocation::stack(to_deploy.key.stack.as_str());
+            let stack =
+                self.selected_stack(stack, to_deploy, metadata).map_err(|error| error.location(&location))?;
+            selection.stacks.push(stack);
+        }
+        let stages = selector.assembly.stacks.iter().enumerate();
+        let stages =
+            stages.filter_map(|(n, stack)| Some((selector.key_in_own_account(n)?, stack.folder.clone())));
+        selection.unselected = stages.collect();
+        for stack in &selection.stacks {
+            selection.unselected.remove(&stack.key());
+        }
+        check_annotations(&errors)?;
+        if let Some(report) = self.documents.get(validation::REPORT) {
+            validation::check(report, &mut selection)?;
+        }
+        Ok(selection)
+    }
+
+    fn selected_stack(
+        &self,
+        stack: &AssemblyStack,
+        to_deploy: StackToDeploy,
+        metadata: Metadata,
+    ) -> Result<SelectedStack> {
+        let artifact = stack.artifact.clone();
+        let (nested, _) = self.nested_templates(stack)?;
+        let template = self.document(&artifact.template)?.to_vec();
+        let facts = TemplateFacts::read(&template, &artifact.template)?;
+        let asset_manifests = stack
+            .asset_manifests
+            .iter()
+            .map(|path| AssetManifest::parse(self.document(path)?, path))
+            .collect::<Result<_>>()?;
+
+        let of_nested = nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
+        let constructs =
+            constructs::in_stack(of_nested.chain([(StackPath::root(), template.as_slice())]), &metadata);
+        let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
+
+        let mut tags = artifact.tags;
+        for (key, value) in metadata.stack_tags {
+            tags.entry(key).or_insert(value);
+        }
+
+        Ok(SelectedStack {
+            id: artifact.id,
+            name: to_deploy.key.stack,
+            display_name: artifact.display_name,
+            account: self.request.account.clone(),
+            region: to_deploy.key.region,
+            included_as_dependency: to_deploy.included_as_dependency,
+            template_path: artifact.template,
+            template,
+            facts,
+            nested,
+            parameters: artifact.parameters,
+            tags,
+            termination_protection: artifact.termination_protection,
+            notification_arns: artifact.notification_arns,
+            declares_topics: artifact.declares_topics,
+            execution_role: artifact.execution_role,
+            template_url: artifact.template_url,
+            dependencies: to_deploy.dependencies,
+            depends_on: to_deploy.depends_on,
+            producers_in_other_accounts: to_deploy.producers_in_other_accounts,
+            exports: to_deploy.exports,
+            asset_manifests,
+            legacy_assets: metadata.legacy_assets,
+            constructs,
+            do_not_refactor,
+            stage: stack.folder.clone(),
+            unnamed_stage: self
+                .selector
+                .as_ref()
+                .and_then(|selector| unnamed_stage(&selector.assembly, &self.request.stacks, stack)),
+        })
+    }
+}
+
+/// Refuses stacks whose constructs reported errors during synthesis.
+fn check_annotations(errors: &[String]) -> Result<()> {
+    let Some(first) = errors.first() else { return Ok(()) };
+    let more = if errors.len() > 1 { format!(" (and {} more)", errors.len() - 1) } else { String::new() };
+    let shown: Vec<&str> = errors.iter().map(String::as_str).take(MAX_LISTED).collect();
+    Err(Error::new(
+        Code::AssemblyHasErrors,
+        format!("the app reported errors during synthesis: {first}{more}"),
+    )
+    .hint("correct these errors in the app, or select only stacks without errors")
+    .detail("errors", shown))
+}

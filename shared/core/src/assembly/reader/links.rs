@@ -1,0 +1,49 @@
+//! Tells the selection what each stack imports and exports.
+
+use super::AssemblyReader;
+use crate::assembly::stacks::select::StackSelector;
+use crate::assembly::stacks::selection::{pseudo, sources};
+use crate::assembly::templates::include::without_includes;
+use crate::template::{Links, ParameterSources, Template, links};
+
+impl AssemblyReader {
+    /// Passes the links of these stacks to the selector, unless it has them.
+    pub(super) fn set_links(&self, selector: &mut StackSelector, stacks: &[usize]) {
+        for &index in stacks {
+            if !selector.has_links(index) {
+                selector.set_links(index, self.links(selector, index).unwrap_or_default());
+            }
+        }
+    }
+
+    /// Reads the imports, exports and output reads from the template of a stack. Returns `None` if there is
+    /// no valid template. For a selected stack this is reported later, and for other stacks it does not
+    /// matter.
+    fn links(&self, selector: &StackSelector, index: usize) -> Option<Links> {
+        let artifact = &selector.assembly.stacks.get(index)?.artifact;
+        let key = selector.key(index)?;
+        let document = without_includes(self.documents.get(&artifact.template)?);
+        let template = Template::parse(&document, key.stack.as_str()).ok()?;
+        let sources =
+            sources(self.request.parameters.for_stack(artifact.names()), artifact.parameters.clone());
+        let pseudo = pseudo(&key, &self.request.account, &artifact.notification_arns);
+        let mut all = links(&template, &sources, &pseudo);
+
+        let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).unwrap_or_default();
+        for (path, nested) in nested {
+            let key = path.record_key(&key);
+            let Ok(template) = Template::parse(&without_includes(&nested.template), key.stack.as_str())
+            else {
+                continue;
+            };
+            let more = links(&template, &ParameterSources::default(), &pseudo);
+            all.exports.extend(more.exports);
+            all.imports.extend(more.imports);
+            all.outputs.extend(more.outputs);
+            all.outputs_of_other_accounts.extend(more.outputs_of_other_accounts);
+            all.parameters.extend(more.parameters);
+            all.read_parameters.extend(more.read_parameters);
+        }
+        Some(all)
+    }
+}

@@ -1,0 +1,211 @@
+//! This module reads an assembly step by step. It says which documents it needs next, and returns the
+//! selected stacks in the end.
+//!
+//! 1. It reads all manifests, down to the innermost stage.
+//! 2. It reads the templates, asset manifests and metadata of the requested stacks and of those on which they
+//!    depend.
+//! 3. If these stacks import something that none of them exports, it reads the templates of the other stacks
+//!    in that region too. A stack that exports it is selected as well if the request says so.
+//! 4. If a context lookup has no result, it reads the documents of the other stacks that may have made it.
+
+mod documents;
+mod finish;
+mod links;
+mod requests;
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+
+use super::limits::MAX_TOTAL_DOCUMENT_BYTES;
+use crate::assembly::manifests::manifest::Manifest;
+use crate::assembly::stacks::select::{Request, StackSelector, StackToDeploy};
+use crate::assembly::stacks::selection::Selection;
+use crate::error::{Code, Error, Kind, Result, TemplateLocation};
+use crate::json::to_utf8;
+use crate::name::Account;
+use crate::template::syntax::yaml;
+
+/// Reads one assembly.
+///
+/// As long as [`need`](Self::need) returns paths, fetch these documents, in parallel if you like, and pass
+/// each to [`supply`](Self::supply). Then call [`finish`](Self::finish). After an error the reader cannot be
+/// used any more.
+#[derive(Debug)]
+pub struct AssemblyReader {
+    request: Request,
+    /// The documents that have to be supplied next, by their canonical paths.
+    needed: IndexMap<String, Purpose>,
+    /// The account of the stacks that name none, if that is not the one of the request.
+    home: Option<Account>,
+    manifests: IndexMap<String, Manifest>,
+    selector: Option<StackSelector>,
+    documents: IndexMap<String, Vec<u8>>,
+    /// The paths of missing documents that no selected stack needs so far.
+    missing: BTreeSet<String>,
+    /// How many bytes have been supplied so far.
+    bytes_read: u64,
+}
+
+/// The purpose for which a document is needed.
+#[derive(Clone, Debug)]
+enum Purpose {
+    /// It is the manifest of this folder.
+    Manifest(String),
+    /// It belongs to the selected stack with this label.
+    Document(String),
+    /// It is a template of the selected stack with this name and this label.
+    Template { name: String, label: String },
+    /// It belongs to a stack that is not selected, but may export what a selected one imports, or have made a lookup.
+    Candidate,
+    /// It is the report of the policy validation, which the assembly does not have to contain.
+    Report,
+}
+
+impl AssemblyReader {
+    /// Creates a reader that needs the outermost manifest first.
+    pub fn new(request: Request) -> Self {
+        Self {
+            request,
+            needed: IndexMap::from([("manifest.json".to_owned(), Purpose::Manifest(String::new()))]),
+            manifests: IndexMap::new(),
+            home: None,
+            selector: None,
+            documents: IndexMap::new(),
+            missing: BTreeSet::new(),
+            bytes_read: 0,
+        }
+    }
+
+    /// Reads an assembly whose documents are at hand. `document` returns the one at a canonical path, if there is one.
+    ///
+    /// Fails as [`Self::supply`] and [`Self::finish`].
+    pub fn read(request: Request, document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
+        Self::read_from(None, request, document)
+    }
+
+    /// Does the same as [`Self::read`] for somebody in the account `home`.
+    pub(super) fn read_from(
+        home: Option<&Account>,
+        request: Request,
+        document: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Selection> {
+        Self::supplied(home, request, document)?.finish()
+    }
+
+    /// Returns the stacks that [`Self::read_from`] would select, without checking their assets and annotations.
+    pub(super) fn select_from(
+        home: &Account,
+        request: Request,
+        document: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Vec<StackToDeploy>> {
+        Self::supplied(Some(home), request, document)?
+            .selector
+            .map_or(Ok(Vec::new()), |selector| selector.finish())
+    }
+
+    fn supplied(
+        home: Option<&Account>,
+        request: Request,
+        document: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Self> {
+        let mut reader = Self { home: home.cloned(), ..Self::new(request) };
+        while let Some(path) = reader.needed.keys().next().cloned() {
+            reader.supply(&path, document(&path))?;
+        }
+        Ok(reader)
+    }
+
+    /// Takes the outcome of fetching a document. The template of a stack that is not selected may be unreadable.
+    ///
+    /// Fails as [`Self::supply`], and with the error of a document that is needed.
+    pub fn supply_fetched(&mut self, path: &str, fetched: Result<Option<Vec<u8>>>) -> Result<()> {
+        let is_candidate = matches!(self.needed.get(path), Some(Purpose::Candidate));
+        match fetched {
+            Err(error) if is_candidate && error.kind() == Kind::Input => self.supply(path, None),
+            fetched => self.supply(path, fetched?),
+        }
+    }
+
+    /// Returns the canonical paths of the documents that have to be supplied next. The list is empty when the
+    /// reader has everything.
+    pub fn need(&self) -> Vec<String> {
+        self.needed.keys().cloned().collect()
+    }
+
+    /// Takes a document that [`need`](Self::need) has returned. `None` means that the assembly does not
+    /// contain it.
+    ///
+    /// Fails as [`Manifest::parse`] and `StackSelector::start`, with `InvalidAssembly` if a document is
+    /// missing, and with `AssemblyTooLarge`.
+    pub fn supply(&mut self, path: &str, document: Option<Vec<u8>>) -> Result<()> {
+        let Some(purpose) = self.needed.shift_remove(path) else {
+            return Err(Error::new(
+                Code::InternalError,
+                format!("cdkd read `{path}` from the cloud assembly, but did not expect that file"),
+            ));
+        };
+        let bytes = match (document, &purpose) {
+            (Some(bytes), Purpose::Template { name, .. }) => {
+                yaml::to_json(to_utf8(bytes)).map_err(|error| {
+                    error.detail("path", path).location(&TemplateLocation::stack(name.as_str()))
+                })?
+            }
+            // If the stack is selected later, its template is read again and refused then.
+            (Some(bytes), Purpose::Candidate) => match yaml::to_json(to_utf8(bytes)) {
+                Ok(template) => template,
+                Err(_) => return self.go_on_without(path),
+            },
+            (Some(bytes), _) => to_utf8(bytes),
+            (None, Purpose::Candidate | Purpose::Report) => return self.go_on_without(path),
+            (None, Purpose::Manifest(folder)) => return Err(manifest_missing(folder).detail("path", path)),
+            (None, Purpose::Document(stack) | Purpose::Template { label: stack, .. }) => {
+                return Err(document_missing(path, stack));
+            }
+        };
+        self.bytes_read = self.bytes_read.saturating_add(bytes.len() as u64);
+        if self.bytes_read > MAX_TOTAL_DOCUMENT_BYTES {
+            return Err(Error::new(
+                Code::AssemblyTooLarge,
+                format!(
+                    "the templates and manifests of the selected stacks have more than \
+                     {MAX_TOTAL_DOCUMENT_BYTES} bytes, which is cdkd's limit"
+                ),
+            )
+            .hint("deploy fewer stacks at a time"));
+        }
+        match purpose {
+            Purpose::Manifest(folder) => self.add_manifest(folder, &bytes)?,
+            _ => {
+                self.documents.insert(path.to_owned(), bytes);
+            }
+        }
+        self.request_next_documents()
+    }
+
+    fn go_on_without(&mut self, path: &str) -> Result<()> {
+        self.missing.insert(path.to_owned());
+        self.request_next_documents()
+    }
+}
+
+fn manifest_missing(folder: &str) -> Error {
+    if folder.is_empty() {
+        return Error::new(Code::InvalidAssembly, "there is no `manifest.json` at the root of the assembly")
+            .hint("upload the whole content of `cdk.out`, as `cdk synth` wrote it");
+    }
+    Error::new(Code::InvalidAssembly, format!("the nested assembly `{folder}` has no `manifest.json`"))
+        .hint("upload the whole content of `cdk.out`, its folders included")
+}
+
+fn document_missing(path: &str, stack: &str) -> Error {
+    Error::new(
+        Code::InvalidAssembly,
+        format!("the assembly does not contain `{path}`, which stack {stack} needs"),
+    )
+    .hint("upload the whole content of `cdk.out`")
+    .detail("path", path)
+}
+
+#[cfg(test)]
+mod tests;

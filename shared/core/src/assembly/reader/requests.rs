@@ -1,0 +1,173 @@
+//! Decides which documents the reader needs next.
+
+use std::collections::BTreeSet;
+
+use super::{AssemblyReader, Purpose};
+use crate::assembly::archive::path::resolve;
+use crate::assembly::limits::MAX_MANIFESTS;
+use crate::assembly::manifests::manifest::{ArtifactKind, Manifest};
+use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
+use crate::assembly::manifests::{lookups, validation};
+use crate::assembly::stacks::select::StackSelector;
+use crate::assembly::templates::include::{Included, include_assets};
+use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::state::tree::NESTED;
+
+impl AssemblyReader {
+    /// Stores a manifest, and requests the manifests of the nested assemblies that it names.
+    pub(super) fn add_manifest(&mut self, folder: String, bytes: &[u8]) -> Result<()> {
+        let manifest = Manifest::parse(bytes, &folder)?;
+        for (id, artifact) in &manifest.artifacts {
+            let ArtifactKind::Assembly { folder: inner, .. } = &artifact.kind else { continue };
+            let path = resolve(inner, "manifest.json")?;
+            if self.manifests.contains_key(inner) || *inner == folder || self.needed.contains_key(&path) {
+                return Err(Error::new(
+                    Code::InvalidAssembly,
+                    format!(
+                        "the cloud assembly lists the nested assembly `{inner}` twice, the second time \
+                         as artifact `{id}`"
+                    ),
+                ));
+            }
+            self.needed.insert(path, Purpose::Manifest(inner.clone()));
+        }
+        self.manifests.insert(folder, manifest);
+        if self.manifests.len() + self.needed.len() > MAX_MANIFESTS {
+            return Err(Error::new(
+                Code::AssemblyTooLarge,
+                format!(
+                    "the app has more than {MAX_MANIFESTS} nested assemblies (stages), which is cdkd's \
+                     limit"
+                ),
+            )
+            .hint("synthesize only the stages that you deploy"));
+        }
+        Ok(())
+    }
+
+    /// When all requested documents are there, finds out which ones are needed next, if any.
+    pub(super) fn request_next_documents(&mut self) -> Result<()> {
+        if !self.needed.is_empty() {
+            return Ok(());
+        }
+        let mut selector = if let Some(selector) = self.selector.take() {
+            selector
+        } else {
+            self.needed.extend(
+                (!self.request.publish_only).then(|| (validation::REPORT.to_owned(), Purpose::Report)),
+            );
+            let mut assembly = Assembly::from_manifests(&self.manifests)?;
+            if let Some(home) = &self.home {
+                for stack in &mut assembly.stacks {
+                    stack.artifact.environment.account.get_or_insert_with(|| home.to_string());
+                }
+            }
+            StackSelector::start(assembly, self.request.clone())?
+        };
+        loop {
+            self.request_documents_of_selected(&selector)?;
+            if !self.needed.is_empty() {
+                break;
+            }
+            let selected: Vec<usize> = selector.selected().collect();
+            self.set_links(&mut selector, &selected);
+            let candidates = selector.possible_exporters();
+            self.request_candidate_templates(&selector, &candidates);
+            self.request_traces_of_lookups(&selector);
+            if !self.needed.is_empty() {
+                break;
+            }
+            self.set_links(&mut selector, &candidates);
+            if !selector.include_exporters()? {
+                break;
+            }
+        }
+        self.selector = Some(selector);
+        Ok(())
+    }
+
+    /// Requests the documents of the selected stacks that have not been read.
+    fn request_documents_of_selected(&mut self, selector: &StackSelector) -> Result<()> {
+        let stacks: Vec<&AssemblyStack> =
+            selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
+        for stack in stacks {
+            let name = &stack.artifact.name;
+            let as_template = Purpose::Template { name: name.clone(), label: stack.label() };
+            let template = &stack.artifact.template;
+            if !self.documents.contains_key(template) {
+                self.needed.insert(template.clone(), as_template.clone());
+            }
+            let paths = stack.asset_manifests.iter().chain(&stack.artifact.metadata_file);
+            for path in paths.filter(|path| !self.documents.contains_key(*path)) {
+                self.needed.insert(path.clone(), Purpose::Document(stack.label()));
+            }
+            let location = TemplateLocation::stack(name.as_str());
+            let included = self.include_files(stack).map_err(|error| error.location(&location))?;
+            let nested = self.nested_templates(stack)?.1;
+            self.needed.extend(nested.into_iter().map(|path| (path, as_template.clone())));
+            self.needed.extend(included.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
+        }
+        Ok(())
+    }
+
+    /// Puts the files that the templates of a stack include in their places. Returns those that have to be read first.
+    fn include_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
+        let mut missing = BTreeSet::new();
+        if self.request.publish_only {
+            return Ok(missing);
+        }
+        let Some(manifests) = self.asset_manifests(stack) else { return Ok(missing) };
+        let nested = self.nested_templates(stack)?.0.into_values().map(|nested| nested.file);
+        let templates: BTreeSet<String> = nested.chain([stack.artifact.template.clone()]).collect();
+        for path in templates {
+            let Some(template) = self.documents.get(&path) else { continue };
+            match include_assets(template, &manifests, &self.documents)? {
+                Some(Included::Template(template)) => drop(self.documents.insert(path, template)),
+                Some(Included::Missing(files)) => missing.extend(files),
+                None => {}
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Requests the templates of stacks that may export what a selected one imports.
+    fn request_candidate_templates(&mut self, selector: &StackSelector, candidates: &[usize]) {
+        for stack in candidates.iter().filter_map(|n| selector.assembly.stacks.get(*n)) {
+            self.request_if_present(self.documents_with_exports(stack));
+        }
+    }
+
+    /// Requests the documents that tell whose the lookups are that may concern a selected stack.
+    fn request_traces_of_lookups(&mut self, selector: &StackSelector) {
+        let assembly = &selector.assembly;
+        for stack in selector.selected().filter_map(|n| assembly.stacks.get(n)) {
+            for other in lookups::stacks_to_read(assembly, stack) {
+                let mut paths = self.documents_with_exports(other);
+                paths.extend(other.artifact.metadata_file.clone());
+                self.request_if_present(paths);
+            }
+        }
+    }
+
+    fn request_if_present(&mut self, paths: Vec<String>) {
+        for path in paths {
+            if !self.documents.contains_key(&path) && !self.missing.contains(&path) {
+                self.needed.insert(path, Purpose::Candidate);
+            }
+        }
+    }
+
+    /// Returns the documents that tell what a stack exports, as far as those that were read lead to them.
+    fn documents_with_exports(&self, stack: &AssemblyStack) -> Vec<String> {
+        let root = &stack.artifact.template;
+        let mut paths = vec![root.clone()];
+
+        let nests = |template: &Vec<u8>| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
+        if self.documents.get(root).is_some_and(nests) {
+            paths.extend(stack.asset_manifests.iter().cloned());
+            // What is wrong with a nested stack is reported only if its parent is selected.
+            paths.extend(self.nested_templates(stack).map(|(_, unread)| unread).unwrap_or_default());
+        }
+        paths
+    }
+}
