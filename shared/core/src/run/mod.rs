@@ -1,29 +1,31 @@
-//! A run is one execution of a state machine of cdkd, such as `cdkd-deploy`. Its steps hand documents to each other.
+//! A run is one execution of a state machine of cdkd, such as `cdkd-deploy`, and this folder has what its steps decide.
+//!
+//! Nothing here calls AWS: the functions carry the decisions out, and so does the model checker in `tests/model`. Start with [`steps`].
+//!
+//! Each module uses only those above it in this table:
+//!
+//! | module | has |
+//! |---|---|
+//! | `purpose` | what a run is for, and why each stack takes part |
+//! | [`guards`] | what is demanded of a plan: approvals, saved plans, the rules of the installation, alarms |
+//! | [`documents`] | the forms of what steps write for each other, for people and for the history |
+//! | [`queue`] | the order in which runs get a stack, and in which the stacks of a run start |
+//! | [`cancellation`] | how a deploy is cancelled |
+//! | [`expiry`] | which stacks the schedule warns of and destroys |
+//! | [`stack`] | one stack of a run, its plan, and the effects on its imports and exports |
+//! | [`rollback`] | the earlier deploy to which a rollback returns, with its stacks and resources |
+//! | [`moves`] | which resources get another logical id or stack |
+//! | [`selection`] | which stacks a run has, with followers and pruned stacks |
+//! | [`plan`] | the plan of the whole run, what refuses it, and what people see of it |
+//! | `history` | what a run writes into the history |
+//! | [`early`] | what a new stack creates before its producers have ended |
+//! | [`adoption`] | what an adoption reads before its first change |
+//! | [`steps`] | what each action of a function decides |
 //!
 //! Each step is an invocation of a function. Data that is too long for a payload is a document in the runs
 //! bucket, below `runs/{name}/`. The step that writes a document returns its digest, the state machine passes
 //! the digest on, and a later step accepts the document only with this digest (requirement U4). Each document has the ARN
 //! of its execution. A retried step reuses a document only if that ARN matches, because a deploy and a destroy can have the same name.
-//!
-//! | step | document | decides |
-//! |---|---|---|
-//! | [`selection`] | `assembly.json` | which stacks the run has |
-//! | [`steps::rewrite`] | `run.json`, `assets.json` | where assets go, and the references to them |
-//! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
-//! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
-//! | [`early`] | `early/` | what a new stack creates before its producers have ended |
-//! | [`stack`] | `plan.json` | the plan of a stack |
-//! | [`steps::apply`] | `done/` | what happens after a resource has failed |
-//! | [`steps::stage`], [`steps::alarm_monitoring`] | `staged.json`, `interrupted.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |
-//! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
-//! | [`steps::clean_up`] | `released.json` | how exports that were held are withdrawn |
-//! | [`steps::commit`], [`steps::abort`] | `ended.json` | the final records of a stack, and its summary |
-//! | [`steps::finish`] | `result.json` | the outcome of the run, and the output of its execution |
-//!
-//! [`plan`] makes and judges the plan of a whole run, from the [plans of its stacks](crate::stack_plan). The other modules have one feature
-//! each, such as [`rollback`], [`moves`] or `pruning`.
-//!
-//! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
 pub mod adoption;
 pub mod cancellation;

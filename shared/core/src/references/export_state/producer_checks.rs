@@ -51,7 +51,7 @@ pub(crate) fn recheck_export(
     Err(being_destroyed(key, &[name], why))
 }
 
-/// Checks whether another tool is destroying the producer. `lock` is the one that covers its record ([`lock_of`](crate::references::export_state::lock_of)).
+/// Checks whether another tool is destroying the producer. `lock` is the one that covers its record ([`lock_of`](super::lock_of)).
 ///
 /// Another tool writes no intent into the record, so the lock has to be read *before* the record. In the
 /// other order, a destroy could end between the two reads and go unnoticed. An expired lock still counts,

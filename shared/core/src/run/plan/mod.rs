@@ -3,9 +3,9 @@
 //! Each stack is planned in [`super::stack`], and the steps of the run only act on the verdict. Start with [`RunPlanner`], which makes the
 //! plan of a deploy; [`RunPlan::for_destroy`] makes that of a destroy.
 //!
-//! [`judge()`] returns the verdict, from the files in `checks/`. A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ
-//! only in what they do with it. `RunPlan::required_reads` says what `resolve` has to read for it of other stacks, CloudFormation and alarms.
-//! The verdict also has a [`Bound`] for each stack: the most that it may do when it is planned again in its turn.
+//! [`judge()`] returns the verdict, from the files in `checks/`. A dry run, a deploy, an adoption, a rollback, an expiry and a destroy
+//! differ only in what they do with it. `RunPlan::required_reads` says what `resolve` has to read for it of other stacks, CloudFormation
+//! and alarms. The verdict also has a [`Bound`] for each stack: the most that it may do when it is planned again in its turn.
 //!
 //! Everything that people and the review function see is made from [`RunPlan::views`].
 

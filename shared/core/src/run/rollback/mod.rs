@@ -1,5 +1,7 @@
 //! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/concepts/history.md` has the details.
 //!
+//! A deploy that fails rolls back its own changes in `lifecycle::rollback` instead. Start with the first of these steps:
+//!
 //! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are rolled back with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
 //! 3. [`resources`] decides which resources each of them gets, and `moves` which of these come back from another place.

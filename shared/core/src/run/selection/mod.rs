@@ -1,5 +1,7 @@
 //! Decides which stacks a deploy has.
 //!
+//! Names and patterns are matched in [`crate::assembly`]. Start with [`select_stacks`].
+//!
 //! The source of a run is an upload, the stored revisions, or CloudFormation. More stacks can join those that come from there:
 //!
 //! | a stack joins because | see |

@@ -21,7 +21,8 @@ use crate::timestamp::{Timestamp, whole_seconds};
 /// The time between two polls. The history of an alarm tells what has happened in between.
 const PAUSE: Duration = Duration::from_secs(20);
 
-/// Returns the error of a run in which an alarm has gone off. `alarm` comes from [`AlarmProblem::during_deploy`](crate::run::guards::alarms::AlarmProblem::during_deploy).
+/// Returns the error of a run in which an alarm has gone off. `alarm` comes from
+/// [`AlarmProblem::during_deploy`](crate::run::guards::alarms::AlarmProblem::during_deploy).
 pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     let error = Error::new(Code::AlarmTriggered, alarm.message());
     if options.rollback {

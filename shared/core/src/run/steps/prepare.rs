@@ -1,4 +1,4 @@
-//! `prepare` refuses what consumers outside of the run forbid, before any resource is touched.
+//! `prepare` judges the [plan](crate::run::plan) of a run before any resource is touched, and writes down what later steps need of it.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! `prepare` finds the stacks that a deploy would leave exactly as they are. They skip all later steps.
 //!
-//! That takes two things: the plan of the stack holds whatever the other stacks of the run do ([`Certainty`](crate::run::plan::Certainty)), and its commit
-//! would write nothing ([`idle_commit`]).
+//! That takes two things: the plan of the stack holds whatever the other stacks of the run do
+//! ([`Certainty`](crate::run::plan::Certainty)), and its commit would write nothing ([`idle_commit`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
