@@ -69,7 +69,7 @@ pub struct DeployOptions<'a> {
     /// What the stack goes back to, if the run is a rollback.
     pub rollback_resources: Option<&'a RollbackResources>,
     pub macro_check: MacroCheck,
-    /// See [`crate::protocol::journal::Journal::undo`].
+    /// See [`crate::protocol::journal::Journal::run_in_rollback`].
     pub run_in_rollback: Option<&'a RunInRollback>,
 }
 

@@ -103,7 +103,7 @@ impl DeploySummary {
         staying.all(|stack| stacks.contains(&stack.key())) && !stacks.is_disjoint(&self.keys())
     }
 
-    /// Parses the object at the [place](LoggedRun::place) of a run.
+    /// Parses the object at the [key](LoggedRun::object_key) of a run.
     ///
     /// # Errors
     /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this version of cdkd cannot read.
