@@ -64,6 +64,8 @@ class Settings:
     slow_updates: float = 0.0
     #: How many seconds longer a function is pending after a direct create.
     slow_creates: float = 0.0
+    #: How many of the next functions in a VPC fail after a direct create, because Lambda does not see their permissions.
+    failing_creates: int = 0
     #: For how many seconds DynamoDB fills a new index.
     backfill: float = 0.0
     #: The types of which Cloud Control refuses every update, separated by spaces.

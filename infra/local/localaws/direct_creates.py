@@ -3,6 +3,9 @@
 ``durations.tsv`` has the seconds: ``response`` until the call is answered, and ``pending`` from then until the resource
 works. A pending function takes no invocation, version or update (AWS Lambda Developer Guide, "Lambda function
 states"). Lambda also checks the role and the code of a new function, whoever creates it.
+
+A function in a VPC can be accepted and then fail for permissions that its role has just got (terraform-provider-aws
+issue 29828), which the setting ``failing_creates`` stands for.
 """
 
 from __future__ import annotations
@@ -41,9 +44,13 @@ _LAMBDA_PATH = re.compile(r"/2015-03-31/(?P<kind>functions|event-source-mappings
 _LAYER_PATH = re.compile(r"/2018-10-31/layers/[^/]+/versions")
 _NEED_ACTIVE_FUNCTION = {("POST", "/invocations"), ("POST", "/versions"), ("PUT", "/code"), ("PUT", "/configuration")}
 _PENDING = "The operation cannot be performed at this time. The function is currently in the following state: Pending"
+_FAILED = {"State": "Failed", "StateReasonCode": "InsufficientRolePermissions",
+           "StateReason": "The function's execution role doesn't have permission to perform this operation."}
 
 #: When each new resource works, by account, region, type and name.
 _ready_at: dict[tuple[str, str, str, str], float] = {}
+#: The ARNs of the functions that fail, each with the time that tells it from a later one of its name.
+_failing: set[tuple[str, str]] = set()
 
 
 def _seconds(type_name: str, phase: str) -> float:
@@ -68,8 +75,11 @@ async def _create(kind: Kind, response: Response) -> Response:
     if response[0] < 300:
         answering = _seconds(kind.type_name, "RESPONSE")
         pending = _seconds(kind.type_name, "PENDING") + (admin.settings.slow_creates if kind is _FUNCTION else 0)
-        name = _description(json.loads(response[2]))[kind.name]
-        _ready_at[_key(kind, name)] = time.monotonic() + answering + pending
+        description = _description(json.loads(response[2]))
+        _ready_at[_key(kind, description[kind.name])] = time.monotonic() + answering + pending
+        if (description.get("VpcConfig") or {}).get("SubnetIds") and admin.settings.failing_creates > 0:
+            admin.settings.failing_creates -= 1
+            _failing.add((description["FunctionArn"], description["LastModified"]))
         await asyncio.sleep(answering)
     return _describe(kind, response)
 
@@ -81,9 +91,12 @@ def _describe(kind: Kind, response: Response) -> Response:
 
     document = json.loads(body)
     description = _description(document)
-    if not _is_pending(kind, description.get(kind.name, "")):
+    if _is_pending(kind, description.get(kind.name, "")):
+        description.update(kind.pending)
+    elif (description.get("FunctionArn"), description.get("LastModified")) in _failing:
+        description.update(_FAILED)
+    else:
         return response
-    description.update(kind.pending)
     # The checksum of DynamoDB would be that of the old body.
     headers = {name: value for name, value in headers.items() if "crc32" not in name}
     return status, headers, json.dumps(document).encode()

@@ -403,6 +403,7 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
             "LastUpdateStatusReason": found["LastUpdateStatusReason"],
             "State": found["State"],
             "StateReason": found["StateReason"],
+            "StateReasonCode": found["StateReasonCode"],
             "LogGroup": found["LoggingConfig"]["LogGroup"],
             "Secrets": Vec::from_iter(secret_arns(&found["Environment"])),
             "OnEventFunction": found["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],

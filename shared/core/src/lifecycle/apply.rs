@@ -16,7 +16,7 @@ use crate::arn::execution_name;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
-use crate::protocol::call::{End, attributes};
+use crate::protocol::call::{End, attributes, permission_interval};
 use crate::provider::{Fault, Subject, choose, schema_of};
 use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};
@@ -496,6 +496,7 @@ impl<'d> Deploy<'d> {
             deletion_policy: resource.deletion_policy,
             update_replace_policy: resource.update_replace_policy,
             has_new_permissions: self.new_permissions.contains(address),
+            permission_interval: permission_interval(self.count_with_new_permissions(step)),
             has_new_dependencies: self.new_dependencies.contains(address),
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
             may_be_imported: step.may_be_held() || step.refuses_replacement,
@@ -504,6 +505,15 @@ impl<'d> Deploy<'d> {
             goes_back: self.goes_back,
             used_attributes: self.used_attributes(step),
         }))
+    }
+
+    /// Returns how many steps of the same type as this one may wait for new permissions.
+    fn count_with_new_permissions(&self, step: &Step) -> usize {
+        if !self.new_permissions.contains(&step.address) {
+            return 0;
+        }
+        let same_type = self.plan.applies.iter().filter(|other| other.type_name == step.type_name);
+        same_type.filter(|other| self.new_permissions.contains(&other.address)).count()
     }
 
     /// Returns the physical id of a resource if this run has created the resource, and the id was generated for it.

@@ -42,7 +42,7 @@ struct RunningCall {
     sent: Option<String>,
     /// What explains the last failure of the call.
     diagnosis: Vec<String>,
-    /// Whether the provider has been asked to cancel the call.
+    /// Whether the provider has been asked to cancel the call, or nobody follows it any more.
     is_cancelled: bool,
     /// The turn to change the API or the policy to which the resource belongs, until the call is answered.
     turn: Locked,
@@ -56,8 +56,11 @@ impl Engine<'_> {
 
     /// Returns the provider for a call about a resource on record.
     pub(super) fn provider_for(&self, request: &Request, state: Option<&ResourceState>) -> ProviderKind {
+        let mut routing = self.settings.routing.clone();
+        routing.service_calls &= !self.denied_direct_calls.borrow().contains(&request.address);
+
         choose(Subject::Call(
-            &self.settings.routing,
+            &routing,
             ProviderCall {
                 operation: request.operation,
                 type_name: &request.type_name,
@@ -74,10 +77,18 @@ impl Engine<'_> {
         request: Request,
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
-        self.call_provider(self.provider_for(&request, state), request, state)
+        Box::pin(async move {
+            let provider = self.provider_for(&request, state);
+            match self.call_provider(provider, request.clone(), state).await {
+                Err(error) if self.goes_to_cloud_control(provider, &request, state, &error) => {
+                    self.call_provider(ProviderKind::CloudControl, request, state).await
+                }
+                end => end,
+            }
+        })
     }
 
-    /// Does the same as [`Self::call`] with a given provider.
+    /// Does the same as [`Self::call`] with a given provider, and no other.
     pub(super) fn call_provider<'a>(
         &'a self,
         provider: ProviderKind,
@@ -380,6 +391,7 @@ impl Engine<'_> {
             Ok(progress) => return Ok(Ok(progress)),
             Err(refused) => refused,
         };
+        self.note_denial(provider, call.intent, &refused);
 
         // Only a repeated create without a client token and without a known identifier can have left something unnoticed.
         let is_blind_repeat = call.again

@@ -252,7 +252,7 @@ impl Engine<'_> {
         let wanted =
             Described::from_properties(&request.type_name, request.placeholders.stored(&request.body));
         finish!(Box::pin(self.make_room(&request, wanted.as_ref())).await?);
-        let provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
+        let mut provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
 
         // A create must not overwrite a resource, or collide with one. If none exists, a failed create may delete what has this name.
         if !provider.is_opaque()
@@ -281,11 +281,20 @@ impl Engine<'_> {
         // Some services answer a create with a resource that exists, so the call has to know which one that would be.
         if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
-            request.latest = self.find_existing(&request.type_name, &properties).await?;
+            match self.find_existing(&request.type_name, &properties).await {
+                Ok(latest) => request.latest = latest,
+                Err(error) if self.is_denial(&error) => provider = ProviderKind::CloudControl,
+                Err(error) => return Err(error),
+            }
         }
 
-        let is_whole = request.part.is_empty();
-        self.call_provider(provider, request, is_whole.then_some(state)).await
+        let changed_state = request.part.is_empty().then_some(state);
+        match self.call_provider(provider, request.clone(), changed_state).await {
+            Err(error) if self.goes_to_cloud_control(provider, &request, None, &error) => {
+                Box::pin(self.send_create(request, new_ids, state)).await
+            }
+            end => end,
+        }
     }
 
     /// Returns the provider for a create. Cloud Control gets those that a service could take, but not safely or not as asked.

@@ -56,6 +56,8 @@ pub struct Engine<'h> {
     pub(super) dispensable: RefCell<BTreeSet<ResourceAddress>>,
     /// The errors of the patches that Cloud Control has refused and that a temporary stack gets next, by logical id.
     pub(super) refused_patches: RefCell<BTreeMap<ResourceAddress, Error>>,
+    /// The resources for which a direct call was [denied](super::denials).
+    pub(super) denied_direct_calls: RefCell<BTreeSet<ResourceAddress>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
     /// The logical ids whose states stand or stood for each physical resource. It is made when it is first
@@ -153,6 +155,7 @@ impl<'h> Engine<'h> {
             usable: RefCell::default(),
             dispensable: RefCell::default(),
             refused_patches: RefCell::default(),
+            denied_direct_calls: RefCell::default(),
             to_delete: RefCell::default(),
             index: RefCell::default(),
             locks: RefCell::default(),

@@ -9,6 +9,7 @@
 //! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `stack_plan::rollback` |
 //! | calls of a run that has died | `recover` | `protocol::journal`, `protocol::call` |
 //! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `services::rds_changes` |
+//! | direct calls that the role may not make | `denials` | `provider::choice` |
 //! | deletes that keep failing | `leftovers` | `stack_plan::removal::leftovers`, `run::plan::held_by_leftovers` |
 //! | Lambda versions and API deployments | `snapshots`, `stages` | `resource_types::snapshots`, `stack_plan::changes::snapshots`, `stack_plan::changes::pins` |
 //! | custom resources that empty others | `companions` | `resource_types::companions`, `stack_plan::removal::companions` |
@@ -23,6 +24,7 @@ mod between_stacks;
 mod calls;
 mod create;
 mod delete;
+mod denials;
 mod destroy;
 mod engine;
 mod exposed;

@@ -1,6 +1,7 @@
 //! The desired state of one resource.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -10,7 +11,7 @@ use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::json;
 use crate::name::{PhysicalId, ResourceType};
-use crate::protocol::call::Request;
+use crate::protocol::call::{Request, permission_interval};
 use crate::provider::{ProviderKind, Subject, choose, schema_of};
 use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
@@ -41,6 +42,8 @@ pub(crate) struct Target<'a> {
     pub update_replace_policy: Option<DeletionPolicy>,
     /// See [`Request::has_new_permissions`].
     pub has_new_permissions: bool,
+    /// See [`Request::permission_interval`].
+    pub permission_interval: Duration,
     /// See [`Request::has_new_dependencies`].
     pub has_new_dependencies: bool,
     /// The generated ids of the dependencies that this run has created. Nothing that is named after one can have existed.
@@ -90,6 +93,7 @@ impl<'a> Target<'a> {
             update_replace_policy: state.update_replace_policy(),
             // The rollback may have changed roles and policies back just before, and services learn of that late.
             has_new_permissions: true,
+            permission_interval: permission_interval(usize::MAX),
             has_new_dependencies: false,
             new_ids: Vec::new(),
             wait: Wait::Settled,
@@ -133,6 +137,7 @@ impl<'a> Target<'a> {
             body,
             placeholders: self.placeholders.clone(),
             has_new_permissions: self.has_new_permissions,
+            permission_interval: self.permission_interval,
             has_new_dependencies: self.has_new_dependencies,
             used_attributes: self.used_attributes.clone(),
             ..Request::new(operation, self.address, self.type_name(), then)

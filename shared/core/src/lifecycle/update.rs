@@ -195,8 +195,14 @@ impl Engine<'_> {
         // The call waits until AWS has finished the resource.
         after.set_stabilizing(None);
         let request = self.patch_request(target, state, &patch, &[put(target.address, after)]);
-        let has_fallback = has_fallback && provider.patches_live_model();
-        self.call_provider(provider, Request { has_fallback, ..request }, Some(state)).await
+        let request = Request { has_fallback: has_fallback && provider.patches_live_model(), ..request };
+        match self.call_provider(provider, request.clone(), Some(state)).await {
+            // The patch for Cloud Control has to be fitted to the model first.
+            Err(error) if self.goes_to_cloud_control(provider, &request, Some(state), &error) => {
+                Box::pin(self.send_patch(update, has_fallback)).await
+            }
+            end => end,
+        }
     }
 
     /// Keeps in a patch the tags and list items that the template has not set, and drops the values that AWS would refuse.

@@ -88,6 +88,16 @@ impl ProviderKind {
         matches!(self, Self::CloudControl)
     }
 
+    /// Whether the service may go on with a create after cdkd has given it up.
+    pub const fn goes_on_with_creates(self) -> bool {
+        matches!(self, Self::Service | Self::CloudControl)
+    }
+
+    /// Whether the model in the response to a create is that of a resource which it has made. Cloud Control may only repeat the request.
+    pub const fn returns_only_own_models(self) -> bool {
+        matches!(self, Self::Service)
+    }
+
     /// Whether every create of an existing resource is refused. The refusal may name that resource.
     pub const fn refuses_duplicates(self) -> bool {
         matches!(self, Self::CloudControl)

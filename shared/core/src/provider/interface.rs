@@ -144,7 +144,7 @@ pub async fn call_service(
             Next::Ask(request) => (request, false),
             Next::AskLater(request) => (request, true),
             Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
-            Next::Wait { identifier, waiting } => {
+            Next::Wait { identifier, model, waiting } => {
                 let Some(checkpoint) = waiting.checkpoint(task.checkpoint, now()) else {
                     let message = waiting.timeout.message.to_owned();
                     break (identifier, Status::Failed { code: NOT_STABILIZED.to_owned(), message }, None);
@@ -153,7 +153,7 @@ pub async fn call_service(
                     request_token: checkpoint.to_string(),
                     status: Status::InProgress,
                     identifier: identifier.map(Into::into),
-                    model: None,
+                    model,
                     retry_after: Some(checkpoint.next_poll(now())),
                 });
             }

@@ -34,7 +34,7 @@ pub(super) fn is_busy(refusal: &Refusal) -> bool {
     handler_code(refusal) == "Throttling" || refusal.message.contains("concurrent modification")
 }
 
-/// Sends a create for a place that was vacant, and returns the resource. If the place is taken now, `find_own` looks for what an
+/// Sends a create for a place that was vacant, and returns the resource. If a repeat is refused, `find_own` looks for what an
 /// earlier try has made. Somebody else may have come in between, so it accepts only what such a try leaves.
 pub(super) fn create_in_place(
     calls: &mut Calls<'_>,
@@ -42,12 +42,17 @@ pub(super) fn create_in_place(
     input: Value,
     find_own: impl FnOnce(&mut Calls<'_>) -> Step<Option<Value>>,
 ) -> Step<Value> {
-    match calls.attempt(action, input)? {
-        Ok(made) => Ok(made),
-        Err(refusal) if !is_taken(&refusal) => Err(Stop::Refused(refusal)),
-        Err(_) if calls.task.again => find_own(calls)?.ok_or_else(made_by_others),
-        Err(_) => Err(made_by_others()),
+    let refusal = match calls.attempt(action, input)? {
+        Ok(made) => return Ok(made),
+        Err(refusal) => refusal,
+    };
+
+    if calls.may_hide_earlier_try(&refusal)
+        && let Some(own) = find_own(calls)?
+    {
+        return Ok(own);
     }
+    Err(if is_taken(&refusal) { made_by_others() } else { Stop::Refused(refusal) })
 }
 
 /// The requests for a type that has its mark in its description.

@@ -116,7 +116,7 @@ impl Case {
                         None => Ok(output(request.action)),
                     });
                 }
-                Next::Wait { identifier, waiting } => {
+                Next::Wait { identifier, waiting, .. } => {
                     requests.push(format!("# waits with {}", identifier.unwrap()));
                     checkpoint = waiting.checkpoint(None, Timestamp::EPOCH);
                     responses.clear();
@@ -286,6 +286,12 @@ fn a_failure_names_what_has_been_made_and_says_whether_to_try_again() {
             None,
             "ResourceConflict",
         ),
+        (
+            Case::repeat(PERMISSION).refused("AddPermission", "ResourceConflictException", ""),
+            Some("f:live|cdkd-m"),
+            "ResourceConflict",
+        ),
+        (Case::repeat(PERMISSION).refused("AddPermission", "Throttling", ""), None, "Throttling"),
         (Case::create(FUNCTION).answered("GetFunction", failed), Some("f"), "NotStabilized"),
         (
             function_exists(Case::repeat(FUNCTION)).answered("GetFunction", json!({"TagsError": {}})),
@@ -309,6 +315,20 @@ fn a_failure_names_what_has_been_made_and_says_whether_to_try_again() {
         };
         assert_eq!((identifier.as_deref(), code), (made, expected), "{requests:?}");
     }
+}
+
+#[test]
+fn a_repeat_that_is_refused_for_another_reason_still_finds_its_first_try() {
+    let repeat = Case::repeat(ROUTE).busy("CreateRoute");
+    let own = routes(repeat.desired["Target"].as_str().unwrap());
+    let (requests, end) = repeat.clone().answered("GetRoutes", own).play();
+    assert!(matches!(end, Next::Done { .. }), "{requests:?}: {end:?}");
+
+    let (requests, end) = repeat.answered("GetRoutes", json!({})).play();
+    assert!(
+        matches!(end, Next::Failed { identifier: None, code: "ResourceConflict", .. }),
+        "{requests:?}: {end:?}"
+    );
 }
 
 #[test]

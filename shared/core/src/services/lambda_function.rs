@@ -99,21 +99,34 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> Step<Value> {
         Ok(String::new())
     };
 
+    let attributes = json!({
+        "Arn": calls.arn("lambda", &format!("function:{name}")),
+        "SnapStartResponse": { "ApplyOn": "None", "OptimizationStatus": "Off" },
+    });
+
     calls.begin_and_wait(CREATE, send, |calls, _| {
         calls.made = Some(name.to_owned());
+        calls.early_attributes = Some(attributes.clone());
+
         let found = describe(calls, name)?;
         match text(&found, "State") {
-            "Failed" => Err(refused(NOT_STABILIZED, text(&found, "StateReason"))),
+            "Failed" => {
+                let reason = format!("{} ({})", text(&found, "StateReason"), text(&found, "StateReasonCode"));
+                Err(refused(NOT_STABILIZED, &reason))
+            }
             // A run that resumes after weeks may find the function idle.
             "Active" | "Inactive" => Ok(text(&found, "LastUpdateStatus") != "InProgress"),
             _ => Ok(false),
         }
     })?;
+    Ok(attributes)
+}
 
-    Ok(json!({
-        "Arn": calls.arn("lambda", &format!("function:{name}")),
-        "SnapStartResponse": { "ApplyOn": "None", "OptimizationStatus": "Off" },
-    }))
+/// Whether a new resource may fail while it is pending, only because its role is new. It is then deleted and created again, and would
+/// lose what others have added to it meanwhile. Lambda needs the role for the network interfaces of a function in a VPC
+/// (terraform-provider-aws issue 29828).
+pub(crate) fn may_have_to_be_made_again(type_name: &str, properties: &Value) -> bool {
+    type_name == NAME && properties.get("VpcConfig").is_some()
 }
 
 /// Fails unless the function that exists with this name was made by an earlier try of this create.

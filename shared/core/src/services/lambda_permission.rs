@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, ServiceType, Step, Stop, parts, pick};
+use super::{Calls, ServiceType, Step, Stop, parts, pick, text};
 use crate::resource_types::Service::Lambda;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -38,7 +38,13 @@ fn create(calls: &mut Calls<'_>, permission: &Value) -> Step<Value> {
         // Only an earlier try has this id. Lambda has the same code for two changes of one policy at a time.
         Err(refusal)
             if refusal.code == "ResourceConflictException" && refusal.message.contains("already exists") => {}
-        Err(refusal) => return Err(Stop::Refused(refusal)),
+        Err(refusal) => {
+            // The next try has another id, so a statement with this one has to be removed first.
+            if calls.may_hide_earlier_try(&refusal) {
+                calls.made = Some(format!("{}|{id}", text(permission, "FunctionName")));
+            }
+            return Err(Stop::Refused(refusal));
+        }
         Ok(_) => {}
     }
     Ok(json!({ "Id": id }))

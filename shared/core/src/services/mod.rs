@@ -32,6 +32,7 @@ pub(crate) use ec2_security_group::{
 pub use errors::handler_code;
 pub(crate) use lambda_function::NAME as LAMBDA_FUNCTION;
 pub use lambda_function::log_group_of_function;
+pub(crate) use lambda_function::may_have_to_be_made_again;
 pub use request::{Action, ServiceRequest};
 
 mod api_gateway;
@@ -123,9 +124,11 @@ pub enum Next {
     Ask(ServiceRequest),
     /// The same request again after a pause, because the service does not know the new resource yet.
     AskLater(ServiceRequest),
-    /// The service is not done. `identifier` names the resource if a create has made it.
+    /// The service is not done. `identifier` names the resource if a create has made it, and there is a `model` if its attributes are
+    /// known already.
     Wait {
         identifier: Option<String>,
+        model: Option<Value>,
         waiting: Waiting,
     },
     /// The resource is as it shall be. `model` has at least the attributes that only AWS knows.
@@ -301,11 +304,6 @@ pub fn has_everyday_updates(type_name: &str) -> bool {
     EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
 }
 
-/// Whether a type has direct calls that Cloud Control gets instead if they are turned off.
-pub(crate) fn has_both_ways(type_name: &str) -> bool {
-    (knows(type_name) || has_everyday_updates(type_name)) && !is_only_way(type_name)
-}
-
 /// Whether the versions of cdkd whose journals name no providers have sent all calls of a type to Cloud Control.
 pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
     let later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
@@ -426,10 +424,7 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let Some(done) = done else { return Next::ByCloudControl };
     match done {
         Ok(attributes) => {
-            let mut model = task.desired.clone();
-            if let (Some(model), Value::Object(attributes)) = (model.as_object_mut(), attributes) {
-                model.extend(attributes);
-            }
+            let model = calls.model(attributes);
             let identifier = match task.operation {
                 Operation::Create => {
                     schema::lookup(task.type_name).and_then(|other| schema::identifier(&other, &model))
@@ -521,13 +516,29 @@ struct Calls<'c> {
     responses: std::slice::Iter<'c, ServiceResult>,
     /// The identifier of the resource, once it exists.
     made: Option<String>,
+    /// Its attributes, if they are known while the create still waits.
+    early_attributes: Option<Value>,
     /// How many waits the code has reached.
     waits: u32,
 }
 
 impl<'c> Calls<'c> {
     fn new(task: &'c Task<'c>, responses: &'c [ServiceResult]) -> Self {
-        Self { task, responses: responses.iter(), made: None, waits: 0 }
+        Self { task, responses: responses.iter(), made: None, early_attributes: None, waits: 0 }
+    }
+
+    /// Returns the desired properties with these attributes.
+    fn model(&self, attributes: Value) -> Value {
+        let mut model = self.task.desired.clone();
+        if let (Some(model), Value::Object(attributes)) = (model.as_object_mut(), attributes) {
+            model.extend(attributes);
+        }
+        model
+    }
+
+    /// Whether the refusal of a create leaves open what an earlier try of it has made. A throttled one is sent again.
+    fn may_hide_earlier_try(&self, refusal: &Refusal) -> bool {
+        self.task.again && handler_code(refusal) != "Throttling"
     }
 
     /// Returns what follows after the code has ended early.
@@ -535,7 +546,10 @@ impl<'c> Calls<'c> {
         match stop {
             Stop::Ask(request) => Next::Ask(request),
             Stop::AskLater(request) => Next::AskLater(request),
-            Stop::Wait(waiting) => Next::Wait { identifier: self.made, waiting },
+            Stop::Wait(waiting) => {
+                let model = self.early_attributes.clone().map(|attributes| self.model(attributes));
+                Next::Wait { identifier: self.made, model, waiting }
+            }
             Stop::ByCloudControl => Next::ByCloudControl,
             Stop::Refused(refusal) => Next::Failed {
                 identifier: self.made,

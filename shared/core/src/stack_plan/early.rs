@@ -34,19 +34,18 @@ pub(crate) fn early_needs(
     applies: &[Step],
     depends_on: impl Fn(&ResourceAddress) -> Vec<ResourceAddress>,
 ) -> Vec<Needs> {
-    let types: HashMap<&ResourceAddress, &ResourceType> =
-        applies.iter().map(|step| (&step.id, &step.type_name)).collect();
+    let steps: HashMap<&ResourceAddress, &Step> = applies.iter().map(|step| (&step.id, step)).collect();
     // For each step, the resources that AWS may still work on when the step is done.
     let mut unfinished: HashMap<&ResourceAddress, BTreeSet<&ResourceAddress>> = HashMap::new();
     let mut all = Vec::new();
     for step in applies {
         let named: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
-        // A route that exists has callers, whose requests would fail until its new target works.
-        let has_callers =
-            step.operation != Operation::Create && facts(&step.type_name).timing.passes_on_requests;
+        let has_callers = has_callers(step);
+        let referred_to = step.needs.iter().filter(|need| !named.contains(*need));
+        let reads_new_queue = reads_new_queue(step, referred_to.filter_map(|need| steps.get(need).copied()));
         let early = |address: &ResourceAddress| {
             !has_callers
-                && types.get(address).is_some_and(|needed| can_use_early(&step.type_name, needed))
+                && steps.get(address).is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
                 && !named.contains(address)
         };
         let mut done = BTreeSet::new();
@@ -60,7 +59,7 @@ pub(crate) fn early_needs(
                 done.insert(need);
             }
             for behind in unfinished.get(need).into_iter().flatten() {
-                if early(behind) {
+                if early(behind) || reads_new_queue {
                     open.insert(*behind)
                 } else {
                     done.insert(*behind)
@@ -74,6 +73,25 @@ pub(crate) fn early_needs(
         all.push(Needs { done: list(done), usable: list(usable) });
     }
     all
+}
+
+/// Whether a step passes requests on to its targets at once. They would fail until those work.
+fn has_callers(step: &Step) -> bool {
+    let facts = facts(&step.type_name);
+    let takes_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
+    takes_stage || step.operation != Operation::Create && facts.timing.passes_on_requests
+}
+
+/// Whether a step connects a function with a queue that the same plan creates. It need not wait for what is behind the function: the
+/// queue has no backlog, and keeps a message whose processing fails.
+fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s Step>) -> bool {
+    let is_new =
+        |step: &Step, type_name: &str| step.operation == Operation::Create && step.type_name == type_name;
+
+    // The mapping of a stream may name a queue as the destination of its failures.
+    is_new(step, "AWS::Lambda::EventSourceMapping")
+        && step.desired.get("DestinationConfig").is_none()
+        && referred_to.any(|needed| is_new(needed, "AWS::SQS::Queue"))
 }
 
 /// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what
@@ -97,6 +115,7 @@ mod tests {
 
     use super::*;
     use crate::provider::ProviderKind;
+    use serde_json::json;
 
     fn step(id: &str, type_name: &str, needs: &[&str]) -> Step {
         Step {
@@ -180,6 +199,45 @@ mod tests {
             let needs = early_needs(&applies, |_| Vec::new());
             let waits = [&needs[1], &needs[2]].map(|needs| needs.done.contains(&applies[0].id));
             assert_eq!(waits, expected, "{of_integration:?}, {of_route:?}");
+        }
+    }
+
+    #[test]
+    fn a_stage_waits_for_a_pending_function_and_a_deployment_without_one_does_not() {
+        for (desired, waits) in [(json!({}), false), (json!({ "StageName": "prod" }), true)] {
+            let applies = [
+                step("Handler", "AWS::Lambda::Function", &[]),
+                step("Method", "AWS::ApiGateway::Method", &["Handler"]),
+                Step { desired, ..step("Deployment", "AWS::ApiGateway::Deployment", &["Method"]) },
+                step("Stage", "AWS::ApiGateway::Stage", &["Deployment"]),
+            ];
+
+            let needs =
+                early_needs(&applies, |id| Vec::from_iter((*id == applies[2].id).then(|| "Method".into())));
+            let waiting = [&needs[2], &needs[3]].map(|needs| needs.done.contains(&applies[0].id));
+            assert_eq!(waiting, [waits, !waits]);
+        }
+    }
+
+    #[test]
+    fn only_the_mapping_of_a_new_queue_starts_before_the_table_of_its_function_is_finished() {
+        // Columns: the operation of the queue, the properties of the mapping, what it names in `DependsOn`, and whether it waits.
+        let table = [
+            (Operation::Create, json!({}), "", false),
+            (Operation::Update, json!({}), "", true),
+            (Operation::Create, json!({ "DestinationConfig": {} }), "", true),
+            (Operation::Create, json!({}), "Queue", true),
+        ];
+        for (operation, desired, named, waits) in table {
+            let applies = [
+                step("Table", "AWS::DynamoDB::Table", &[]),
+                Step { operation, ..step("Queue", "AWS::SQS::Queue", &[]) },
+                step("Handler", "AWS::Lambda::Function", &["Table"]),
+                Step { desired, ..step("Mapping", "AWS::Lambda::EventSourceMapping", &["Handler", "Queue"]) },
+            ];
+
+            let needs = early_needs(&applies, |_| vec![named.into()]);
+            assert_eq!(needs[3].done.contains(&applies[0].id), waits, "{operation:?}, {named}");
         }
     }
 

@@ -8,6 +8,8 @@ use cdkd_test_support::Json;
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::command_line::command::run;
+use crate::failures::cancel::wait_until;
 use crate::migration::release::release;
 use crate::resources::lifecycle::resources::{resource, trust};
 
@@ -207,6 +209,106 @@ fn a_path_of_somebody_else_is_refused_and_a_method_never_stays_without_its_integ
     check_served(&world, "Guest", "b");
 }
 
+/// Returns the names of the functions that Lambda has for a stack.
+fn functions(world: &World, stack: &str) -> Vec<String> {
+    let all = get(world, "lambda", "/2015-03-31/functions?MaxItems=10000")["Functions"].take();
+    let names = all.as_array().unwrap().iter().map(|function| function["FunctionName"].as_str().unwrap());
+    names.filter(|name| name.starts_with(&format!("{stack}-"))).map(str::to_owned).collect()
+}
+
+#[test]
+fn a_role_that_may_use_the_services_only_through_cloud_control_deploys_and_rolls_back() {
+    let world = world();
+    world.deploy(Stack::with("Via", &apis(&["a"])));
+
+    // The next invocation finds an open call, and does not know whether that was denied too.
+    let death = world.rule(FaultRule::on("apigateway", "UpdateStage").nth(1).kill_before());
+    let denial = "User: arn:aws:sts::123456789012:assumed-role/cdkd-exec/cdkd is not authorized";
+    let _denied = ["apigateway", "lambda"].map(|service| {
+        let requests = FaultRule::on(service, "*").function("cdkd-provision");
+        world.rule(requests.answer(403, "AccessDeniedException", denial))
+    });
+
+    let mut changed = apis(&["a", "b"]);
+    changed["aFunction"]["Properties"]["MemorySize"] = json!(256);
+    world.deploy(Stack::with("Via", &changed));
+    assert_eq!(death.fired(), 1);
+    check_served(&world, "Via", "b");
+    let configuration =
+        format!("/2015-03-31/functions/{}/configuration", world.physical_id("Via", "aFunction"));
+    assert_eq!(get(&world, "lambda", &configuration)["MemorySize"], 256);
+
+    let mut failing = apis(&["a", "b", "c"]);
+    failing["Broken"] = resource("AWS::SSM::Parameter", &json!({ "Type": "String", "Value": "via-broken" }));
+    failing["Broken"]["DependsOn"] = json!(["Stage", "aFunction", "cRoute", "cPermission"]);
+    let _broken = world.rule(FaultRule::on("cloudcontrol", "CreateResource").body("via-broken").answer(
+        400,
+        "ValidationException",
+        "not today",
+    ));
+    let failed = world.try_deploy(Stack::with("Via", &failing));
+    assert!(failed.says("not today") && failed.says("rolledBack"), "{}", failed.outcome);
+    assert_eq!(get(&world, "lambda", &configuration)["MemorySize"], 256);
+    assert_eq!(listed(&world, "Via", "resources", "path"), ["/", "/a", "/b"]);
+    assert_eq!(listed(&world, "Via", "deployments", "description"), ["routes"]);
+    assert_eq!(listed(&world, "Via", "routes", "routeKey"), ["GET /a", "GET /b"]);
+    assert_eq!(listed(&world, "Via", "integrations", "description"), ["", ""]);
+    assert_eq!(functions(&world, "Via").len(), 2);
+
+    world.destroy("Via");
+    assert_eq!(functions(&world, "Via"), [""; 0]);
+}
+
+#[test]
+fn a_pending_function_is_not_served_and_a_cancellation_does_not_wait_for_it() {
+    let world = world();
+    world.deploy(Stack::with("Pending", &apis(&["a"])));
+    let before = functions(&world, "Pending");
+
+    // Others build on the first function while it is pending, and not on the one in a VPC.
+    let mut changed = apis(&["a", "b"]);
+    changed["InVpc"] = changed["bFunction"].clone();
+    changed["InVpc"]["Properties"]["VpcConfig"] = vpc_config();
+    world.change_settings(&json!({ "slow_creates": 86_400 }));
+    let execution = world.start_deploy(Stack::with("Pending", &changed), json!({}));
+    wait_until("only the stage waits for the functions", || {
+        functions(&world, "Pending").len() == 3 && listed(&world, "Pending", "deployments", "id").len() == 2
+    });
+    let path = format!("/_aws/execute-api/{}/prod/b", world.physical_id("Pending", "Rest"));
+    assert!([403, 404].contains(&world.aws.api().plain(Method::GET, &path, &[]).unwrap().status));
+
+    run(world.aws.api(), &["cancel", "Pending"]).shows("Pending us-east-1: rolled back");
+    assert_eq!(world.aws.api().wait(&execution).unwrap().cause_json()["code"], "Cancelled");
+    assert_eq!(functions(&world, "Pending"), before);
+    assert_eq!(listed(&world, "Pending", "resources", "path"), ["/", "/a"]);
+    check_served(&world, "Pending", "a");
+}
+
+fn vpc_config() -> Value {
+    json!({ "SubnetIds": ["subnet-1"], "SecurityGroupIds": ["sg-1"] })
+}
+
+#[test]
+fn p18_a_function_that_fails_for_its_new_role_is_made_again_with_its_permission() {
+    let world = world();
+    let mut all = apis(&["a"]);
+    all["aFunction"]["Properties"]["VpcConfig"] = vpc_config();
+    world.change_settings(&json!({ "failing_creates": 1, "slow_creates": 0.5 }));
+
+    let mark = world.mark();
+    world.deploy(Stack::with("Unseen", &all));
+    assert!(
+        world.mutations(mark).iter().any(|call| call.starts_with("DeleteResource AWS::Lambda::Function"))
+    );
+
+    let [function] = &functions(&world, "Unseen")[..] else { panic!("the stack has one function") };
+    let path = format!("/2015-03-31/functions/{function}");
+    assert_eq!(get(&world, "lambda", &path)["Configuration"]["State"], "Active");
+    assert!(
+        get(&world, "lambda", &format!("{path}/policy"))["Policy"].as_str().unwrap().contains("apigateway")
+    );
+}
+
 /// Returns two routes, of which the second has a value for each further property that the emulator keeps.
 fn with_all_properties() -> Value {
     let mut all = apis(&["a", "b"]);
@@ -216,7 +318,7 @@ fn with_all_properties() -> Value {
             "Architectures": ["arm64"], "DeadLetterConfig": { "TargetArn": text("${Letters.Arn}") }, "Description": "all",
             "Environment": { "Variables": { "lower": "case" } }, "EphemeralStorage": { "Size": 1024 }, "KmsKeyArn": text("${Key.Arn}"),
             "LoggingConfig": { "LogFormat": "JSON", "LogGroup": "all" }, "MemorySize": "256", "PackageType": "Zip",
-            "TracingConfig": { "Mode": "Active" }, "VpcConfig": { "SubnetIds": ["subnet-1"], "SecurityGroupIds": ["sg-1"] },
+            "TracingConfig": { "Mode": "Active" }, "VpcConfig": vpc_config(),
         },
         "bPermission": {
             "EventSourceToken": "token", "FunctionUrlAuthType": "NONE", "InvokedViaFunctionUrl": true, "PrincipalOrgID": "o-0123456789",

@@ -1,4 +1,5 @@
-//! Gives up calls after a cancellation, or for a rollback. Nobody waits for a handler, and Cloud Control is asked to cancel a create.
+//! Gives up calls after a cancellation, or for a rollback. Nobody waits for a handler or a direct create, and Cloud Control is asked to
+//! cancel a create.
 //!
 //! That stops only Cloud Control, and not the service (AWS Cloud Control API User Guide, "Canceling resource operation requests"). So
 //! an update is left to run: its request is the one thing that tells for every type when the service is through.
@@ -58,13 +59,14 @@ enum Ending {
 
 impl GivingUp {
     fn ending(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Ending {
-        if !provider.works_unattended() {
-            return Ending::Await;
-        }
+        // Nobody would find what a create has made before it has an identifier.
+        let can_be_found = intent.operation == Operation::Create && progress.identifier.is_some();
 
         match intent.operation {
-            // Nobody would find what a create has made before it has an identifier.
-            Operation::Create if progress.identifier.is_some() => Ending::Cancel,
+            // Only the polls keep a direct create going, so there is nothing to cancel.
+            Operation::Create if can_be_found && provider == ProviderKind::Service => Ending::Leave,
+            _ if !provider.works_unattended() => Ending::Await,
+            Operation::Create if can_be_found => Ending::Cancel,
             Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => Ending::Cancel,
             Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Leave,
             _ => Ending::Await,
@@ -90,14 +92,14 @@ impl Engine<'_> {
         self.giving_up.calls_until.set(Some(until));
     }
 
-    /// Takes the status of a call that is given up, and returns the one that counts. `has_asked` remembers whether its provider has been
-    /// asked to cancel it.
+    /// Takes the status of a call that is given up, and returns the one that counts. `is_cancelled` remembers whether its provider has been
+    /// asked to cancel it, or it has been left.
     pub(crate) async fn give_up_call(
         &self,
         intent: &Intent,
         provider: ProviderKind,
         status: ProviderResult<Progress>,
-        has_asked: &mut bool,
+        is_cancelled: &mut bool,
     ) -> ProviderResult<Progress> {
         let progress = status?;
         if progress.status != Status::InProgress {
@@ -110,14 +112,15 @@ impl Engine<'_> {
         }
 
         match self.giving_up.ending(intent, provider, &progress) {
-            Ending::Cancel if *has_asked => {}
+            Ending::Cancel if *is_cancelled => {}
             Ending::Cancel => {
-                *has_asked = true;
+                *is_cancelled = true;
                 self.host.provider(provider).cancel(&progress.request_token).await;
             }
             Ending::Await => self.log.begin_wait_for_service(&intent.address),
             Ending::Leave => {
-                let message = "cdkd stopped waiting for the update, which AWS may still finish".to_owned();
+                *is_cancelled = true;
+                let message = format!("cdkd stopped waiting for the {}, which AWS may still finish", intent.operation.name());
                 let status = Status::Failed { code: CANCELLED.to_owned(), message };
                 return Ok(Progress { status, ..progress });
             }
@@ -183,6 +186,29 @@ mod tests {
             giving_up.is_recovering.set(true);
             assert_eq!(giving_up.ending(&intent, ProviderKind::CloudControl, &progress), in_later_run);
             assert_eq!(giving_up.ending(&intent, ProviderKind::TemporaryStack, &progress), Ending::Await);
+        }
+    }
+
+    #[test]
+    fn a_direct_create_is_left_once_its_resource_can_be_found() {
+        let table = [
+            (Operation::Create, Some("f"), Ending::Leave),
+            (Operation::Create, None, Ending::Await),
+            (Operation::Update, Some("f"), Ending::Await),
+            (Operation::Delete, Some("f"), Ending::Await),
+        ];
+
+        for (operation, identifier, expected) in table {
+            let progress = Progress {
+                request_token: "wait|0|0|".to_owned(),
+                status: Status::InProgress,
+                identifier: identifier.map(Into::into),
+                model: None,
+                retry_after: None,
+            };
+            let ending =
+                GivingUp::default().ending(&intent("1", operation), ProviderKind::Service, &progress);
+            assert_eq!(ending, expected, "{operation:?}, {identifier:?}");
         }
     }
 }

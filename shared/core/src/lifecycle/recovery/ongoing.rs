@@ -31,7 +31,7 @@ impl Engine<'_> {
         progress: &Progress,
     ) -> Result<()> {
         let is_cancelled = matches!(&progress.status, Status::Failed { code, .. } if code == CANCELLED);
-        if !is_cancelled || !provider.works_unattended() || !intent.part.is_empty() {
+        if !is_cancelled || !provider.goes_on_with_creates() || !intent.part.is_empty() {
             return Ok(());
         }
 
@@ -41,7 +41,8 @@ impl Engine<'_> {
             return Ok(());
         }
 
-        state.note_given_up_request(intent.at, Some(&progress.request_token));
+        let request_token = provider.works_unattended().then_some(progress.request_token.as_str());
+        state.note_given_up_request(intent.at, request_token);
         self.change(vec![put(&intent.address, state)]).await.map(drop)
     }
 

@@ -18,7 +18,7 @@ use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
 use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status, mark};
 use crate::schedule::backoff;
-use crate::services::Operation;
+use crate::services::{self, Operation};
 use crate::state::{Change, PendingDelete};
 use crate::timestamp::{Timestamp, millis};
 use crate::{schema, stack_plan};
@@ -236,8 +236,18 @@ impl Carry {
             request_token: progress.request_token.clone(),
             identifier: progress.identifier.clone(),
         };
+        let mut entries = vec![accepted];
         let request = AcceptedRequest::new(progress.request_token, progress.identifier);
-        self.wait_in(CarryState::StoringToken(request), Effect::Append(vec![accepted]))
+
+        if self.intent.provider.is_some_and(ProviderKind::returns_only_own_models)
+            && self.may_be_used_early()
+            && let Some(model) = &progress.model
+            && let Some(changes) = self.changes_for_early_use(&request, model)
+        {
+            entries.extend(changes.into_iter().map(Entry::Change));
+            return self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries));
+        }
+        self.wait_in(CarryState::StoringToken(request), Effect::Append(entries))
     }
 
     fn pause(self, request: AcceptedRequest) -> Next<Self> {
@@ -364,30 +374,17 @@ impl Carry {
             && self.intent.part.is_empty()
             && self.intent.then.iter().all(is_first)
             && stack_plan::is_usable_early(&self.intent.type_name)
+            && !services::may_have_to_be_made_again(&self.intent.type_name, &self.intent.body)
     }
 
     /// Takes the model of a resource on which AWS still works, and puts it on record for those that can use
     /// it by now. AWS may not find it yet. It may also find one that somebody else has under this name: the
     /// create is about to fail then.
     fn read_early(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
-        let schema = schema::lookup(&self.intent.type_name);
-        let (Some(schema), Ok(Some(model)), Some(identifier)) = (schema, response, &request.identifier)
-        else {
+        let (Ok(Some(model)), Some(identifier)) = (response, &request.identifier) else {
             return self.pause(request);
         };
-
-        if !stack_plan::is_marked(&schema, &model, mark(&self.intent.client_token)) {
-            return self.pause(request);
-        }
-
-        let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, &model)));
-        for state in put_states(&mut changes) {
-            if self.wait == Wait::Usable {
-                state.set_stabilizing(Some(&request.request_token));
-            } else {
-                state.set_unfinished();
-            }
-        }
+        let Some(changes) = self.changes_for_early_use(&request, &model) else { return self.pause(request) };
 
         if self.wait == Wait::Usable {
             let outcome = Outcome::Done { identifier: identifier.clone() };
@@ -395,6 +392,25 @@ impl Carry {
         }
         let entries = changes.into_iter().map(Entry::Change).collect();
         self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries))
+    }
+
+    /// Returns the changes that put a resource on record while AWS still works on it, if its model has the mark of this create.
+    fn changes_for_early_use(&self, request: &AcceptedRequest, model: &Value) -> Option<Vec<Change>> {
+        let schema = schema::lookup(&self.intent.type_name)?;
+        let identifier = request.identifier.as_ref()?;
+        if !stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) {
+            return None;
+        }
+
+        let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, model)));
+        for state in put_states(&mut changes) {
+            if self.wait == Wait::Usable {
+                state.set_stabilizing(Some(&request.request_token));
+            } else {
+                state.set_unfinished();
+            }
+        }
+        Some(changes)
     }
 
     /// Takes the outcome of a request that has ended.

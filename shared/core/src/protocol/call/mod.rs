@@ -14,7 +14,7 @@ use self::carry::{Carried, Carry};
 use self::outcome::put_states;
 use self::verdict::{Again, FailedCall, again};
 pub use self::verdict::{attributes, is_refused_as_too_many};
-pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
+pub(crate) use self::verdict::{attributes_of_identifier, failed_call, is_denied_to};
 use super::journal::{Entry, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, only};
 use crate::address::ResourceAddress;
@@ -57,7 +57,9 @@ impl RetryPolicy {
 const THROTTLING: RetryPolicy = RetryPolicy::in_seconds(600, 2);
 /// A role or policy of this run is not visible everywhere yet (requirement P9).
 const IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(120, 1);
-/// The same for a role or policy that others have made. It is older, and the call may just as well be wrong.
+/// Most roles are visible within this time. Until then, a few calls are repeated [more often](permission_interval).
+const USUAL_IAM_PROPAGATION: Duration = Duration::from_secs(15);
+/// A role or policy that others have made is not visible yet. It is older, and the call may just as well be wrong.
 const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
 /// Not all services know a new resource yet (requirement P29).
 const RESOURCE_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(60, 1);
@@ -69,6 +71,14 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(20);
 const REACTIVATION: RetryPolicy = RetryPolicy::in_seconds(180, 5);
 /// The pause before a delete is repeated whose resource is still in use.
 const IN_USE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Returns the pause between the tries of a call if so many of its type wait for new permissions. Together they stay far below the 15
+/// changes a second that Lambda accepts, unless there are more than its longest pause allows.
+pub(crate) fn permission_interval(waiting_calls: usize) -> Duration {
+    const FOR_EACH_CALL: Duration = Duration::from_millis(200);
+    let waiting_calls = u32::try_from(waiting_calls).unwrap_or(u32::MAX).max(1);
+    (FOR_EACH_CALL * waiting_calls).min(IAM_PROPAGATION.interval)
+}
 
 /// A call that is to be made.
 #[derive(Clone, Debug, PartialEq)]
@@ -104,6 +114,8 @@ pub struct Request {
     pub has_fallback: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
     pub has_new_permissions: bool,
+    /// The pause between the first tries while these are not visible.
+    pub permission_interval: Duration,
     /// Whether the resource uses another one that this run has created (requirement P29).
     pub has_new_dependencies: bool,
     /// Until when a conflict is retried in any case, because the service may still work on a request that was given up.
@@ -139,6 +151,7 @@ impl Request {
             used_attributes: Vec::new(),
             has_fallback: false,
             has_new_permissions: false,
+            permission_interval: IAM_PROPAGATION.interval,
             has_new_dependencies: false,
             busy_until: None,
             wait: Wait::Settled,
@@ -307,6 +320,7 @@ impl Call {
             Again::Conflict if elapsed < CONFLICT.timeout => {
                 backoff(self.tries - 1).min(CONFLICT.interval) / 2
             }
+            Again::Propagating if elapsed < USUAL_IAM_PROPAGATION => self.request.permission_interval,
             Again::Propagating if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
             Again::MayPropagate if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
                 FOREIGN_IAM_PROPAGATION.interval
@@ -391,11 +405,12 @@ impl Recover {
 /// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
 fn is_final(
     error: &Error,
-    intent: &Intent,
+    open: &Open,
     elapsed: Duration,
     may_wait_for_users: bool,
     acting_role: &str,
 ) -> bool {
+    let intent = &open.intent;
     let operation = intent.operation;
     let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
     let is_fresh = elapsed < IAM_PROPAGATION.timeout;
@@ -407,6 +422,12 @@ fn is_final(
     };
 
     if falls_back(intent, code, error.message()) {
+        return false;
+    }
+
+    // Cloud Control may get the next call. If it cannot, that call fails as quickly as this one.
+    let is_direct = intent.provider == Some(ProviderKind::Service);
+    if is_direct && open.request_token.is_none() && is_denied_to(acting_role, code, error.message()) {
         return false;
     }
 
@@ -436,7 +457,7 @@ impl Machine for Recover {
                 if self.may_fail
                     && is_final(
                         &error,
-                        &self.open.intent,
+                        &self.open,
                         elapsed,
                         may_wait_for_users,
                         &self.budget.acting_role,

@@ -137,7 +137,7 @@ pub(crate) fn tainted_resource(
     let taint = if is_proven { Taint::Proven } else { Taint::Unproven };
     taint.note(&mut state);
 
-    if code == CANCELLED && intent.provider.is_some_and(ProviderKind::works_unattended) {
+    if code == CANCELLED && intent.provider.is_some_and(ProviderKind::goes_on_with_creates) {
         state.note_given_up_request(intent.at, None);
     }
 

@@ -303,6 +303,72 @@ fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
     assert_eq!(end.unwrap_err().code(), Code::ProvisioningFailed);
 }
 
+/// Returns the create of a function, and the response that says that it is pending.
+fn pending_function(provider: ProviderKind, properties: Value) -> (Request, Reply) {
+    const FUNCTION: &str = "AWS::Lambda::Function";
+    let then = vec![Change::Put { address: "Handler".into(), state: ResourceState::new(FUNCTION, "") }];
+    let request = Request {
+        body: properties,
+        provider,
+        has_new_permissions: true,
+        ..Request::new(Operation::Create, &"Handler".into(), &FUNCTION.into(), then)
+    };
+
+    let token = client_token("n", "Web", &"Handler".into(), Operation::Create, 1);
+    let pending = Progress {
+        request_token: "token".into(),
+        status: Status::InProgress,
+        identifier: Some("f".into()),
+        model: Some(json!({ "Arn": "arn", "Tags": [{ "Key": "cdkd:token", "Value": mark(&token) }] })),
+        retry_after: None,
+    };
+    (request, Reply::ProviderResult(Ok(pending)))
+}
+
+#[test]
+fn p30_only_the_response_to_a_direct_create_proves_whose_a_resource_is() {
+    for (provider, stored) in
+        [(ProviderKind::Service, "accepted+put f"), (ProviderKind::CloudControl, "accepted")]
+    {
+        let (request, pending) = pending_function(provider, json!({}));
+        let ended = TimeBudget { ends: NOW + Duration::from_millis(1), ..budget() };
+        let (said, end) = play(Call::new(ended, request), vec![pending]);
+        assert_eq!((said[2].as_str(), end), (stored, Ok(End::Unfinished)));
+    }
+}
+
+#[test]
+fn p18_a_function_in_a_vpc_is_made_again_if_lambda_has_not_seen_its_permissions() {
+    let (request, pending) = pending_function(ProviderKind::Service, json!({ "VpcConfig": {} }));
+    let failed =
+        Status::Failed { code: "NotStabilized".into(), message: "(InsufficientRolePermissions)".into() };
+    let script = vec![pending, progress(failed, None), Reply::Is(true), progress(event_failed("X"), None)];
+
+    let (said, _) = play(Call::new(budget(), request), script);
+    assert_eq!(said[2..7], ["accepted", "poll token", "failed NotStabilized+later", "discard", "intent 2"]);
+}
+
+#[test]
+fn p18_the_fewer_calls_wait_for_permissions_the_sooner_each_is_repeated() {
+    assert_eq!(
+        [0, 1, 3, 5, usize::MAX].map(|calls| permission_interval(calls).as_millis()),
+        [200, 200, 600, 1000, 1000]
+    );
+}
+
+#[test]
+fn an_open_direct_call_that_is_denied_to_the_role_does_not_fail_its_step() {
+    let message = "User: arn:aws:sts::1:assumed-role/cdkd-exec/cdkd is not authorized";
+    for (provider, goes_on) in [(ProviderKind::Service, true), (ProviderKind::CloudControl, false)] {
+        let intent = Intent { provider: Some(provider), at: NOW, ..intent("1", Operation::Update) };
+        let open = Open { intent, request_token: None, identifier: None };
+        let denied = Reply::ProviderResult(Err(crate::provider::refusal("AccessDenied", message)));
+
+        let (_, end) = play(Recover::within_same_run(budget(), open), vec![denied; 3]);
+        assert_eq!(end.is_ok(), goes_on, "{provider:?}");
+    }
+}
+
 #[test]
 fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
     const SITE: &str = "AWS::CloudFront::Distribution";

@@ -12,7 +12,7 @@ use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 use crate::services::lambda_version::equal_version;
-use crate::services::{self, Operation};
+use crate::services::{NOT_STABILIZED, Operation};
 
 /// Returns the attributes of a resource that are kept: those that AWS set and those that name the resource.
 /// Secrets that AWS generated are masked.
@@ -214,6 +214,10 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
         {
             Again::Propagating
         }
+        // Lambda has accepted a function, and could not use its new role afterwards (terraform-provider-aws issue 29828).
+        NOT_STABILIZED if call.has_new_permissions && message.contains("insufficientrolepermissions") => {
+            Again::Propagating
+        }
         "InvalidRequest" | "AccessDenied" | "GeneralServiceException"
             if UNSEEN_ROLES.iter().any(|sign| message.contains(sign)) =>
         {
@@ -226,8 +230,16 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
 /// Whether a service says that permissions are missing. Those of the role with which Cloud Control acts do not change during a
 /// run, so it does not help to wait for them.
 fn lacks_permissions(message: &str, acting_role: &str) -> bool {
-    let caller = format!("assumed-role/{}/", acting_role.to_lowercase());
-    !message.contains(&caller) && PERMISSIONS.iter().any(|word| message.contains(word))
+    !names_caller(message, acting_role) && PERMISSIONS.iter().any(|word| message.contains(word))
+}
+
+/// Whether a call was denied to the role that has made it, and not to one which a service wanted to use for it.
+pub(crate) fn is_denied_to(acting_role: &str, code: &str, message: &str) -> bool {
+    code == "AccessDenied" && names_caller(message, acting_role)
+}
+
+fn names_caller(message: &str, acting_role: &str) -> bool {
+    message.to_lowercase().contains(&format!("assumed-role/{}/", acting_role.to_lowercase()))
 }
 
 /// Returns the error of a call that has failed, or that was not sent because it would have.
@@ -259,11 +271,6 @@ pub(crate) fn failed_call(
              deploy with `--moves auto`; to import the existing resource, deploy with `--adopt \
              STACK:LOGICAL_ID=ID` (`--import-existing-resources` finds only retained resources with a \
              fixed name)"
-        }
-        "AccessDenied" | "AccessDeniedException" if services::has_both_ways(type_name) => {
-            "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \
-             cdkd's installation; if your policies allow this service only through CloudFormation, set \
-             the parameter `ServiceCalls=off`"
         }
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \
@@ -355,20 +362,19 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_names_the_way_without_direct_calls_if_there_is_one() {
-        let key = RecordKey::parse("Web", "eu-west-1").unwrap();
+    fn no_denial_is_both_waited_for_and_left_to_cloud_control() {
+        let call =
+            FailedCall { has_new_permissions: true, acting_role: "cdkd-Exec", ..FailedCall::default() };
         let table = [
-            ("AWS::ApiGateway::Resource", true),
-            ("AWS::ApiGateway::Stage", true),
-            ("AWS::Lambda::Function", true),
-            ("AWS::CodeBuild::Project", false),
-            ("AWS::ECS::Service", false),
+            ("AccessDenied", "User: arn:aws:sts::1:assumed-role/cdkd-Exec/cdkd is not authorized", true),
+            ("AccessDenied", "User: arn:aws:sts::1:assumed-role/cdkd-Exec2/Handler is not authorized", false),
+            ("AccessDenied", "Your access has been denied by EC2", false),
         ];
-        for (type_name, expected) in table {
-            let error =
-                failed_call(&key, Operation::Update, &"R".into(), &type_name.into(), "AccessDenied", "");
-            assert_eq!(error.hint_text().unwrap().contains("ServiceCalls=off"), expected, "{type_name}");
+        for (code, message, is_denied) in table {
+            assert_eq!(is_denied_to(call.acting_role, code, message), is_denied, "{message}");
+            assert_eq!(again(code, message, call) == Again::Propagating, !is_denied, "{message}");
         }
+        assert!(!is_denied_to("cdkd-Exec", "InvalidRequest", "assumed-role/cdkd-Exec/cdkd is no principal"));
     }
 
     #[test]
@@ -433,6 +439,8 @@ mod tests {
                 "User: arn:aws:sts::1:assumed-role/cdkd-exec/s is not authorized to perform: sqs:CreateQueue",
                 false,
             ),
+            ("NotStabilized", "The execution role lacks a permission. (InsufficientRolePermissions)", true),
+            ("NotStabilized", "Lambda has no permission to access the image. (ImageAccessDenied)", false),
             ("InvalidRequest", "MemorySize has to be at least 128", false),
             ("AlreadyExists", "role r already exists", false),
             ("HandlerFailed", "access denied", false),

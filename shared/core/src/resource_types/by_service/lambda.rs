@@ -39,6 +39,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,
             // "Lambda function states"). Its log group must not come after a mapping, whose first event would make Lambda create one.
             usable_early_by: Some(&[
+                "AWS::ApiGateway::Deployment",
                 "AWS::ApiGateway::Method",
                 "AWS::Lambda::EventSourceMapping",
                 "AWS::Lambda::Url",

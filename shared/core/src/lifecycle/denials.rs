@@ -1,0 +1,72 @@
+//! A role may be allowed to use a service only through Cloud Control. If a direct call is denied to the role before it has changed
+//! anything, Cloud Control gets that call with the same role, and so all further ones of the invocation for this resource.
+//!
+//! The denied call has its outcome in the journal like any other, so nothing else has to be stored. A later invocation makes a
+//! direct call again, and is denied again.
+
+use super::engine::Engine;
+use crate::error::Error;
+use crate::protocol::call::{Request, is_denied_to};
+use crate::provider::{Intent, ProviderKind, Refused};
+use crate::schema;
+use crate::services::Operation;
+use crate::services::update_scope::is_updated_by_item;
+use crate::state::ResourceState;
+
+impl Engine<'_> {
+    /// Notes whether the refusal of a call leaves its resource to Cloud Control.
+    pub(super) fn note_denial(&self, provider: ProviderKind, intent: &Intent, refused: &Refused) {
+        if provider == ProviderKind::Service
+            && is_denied_to(&self.settings.budget.acting_role, &refused.code, &refused.message)
+            && !spares_items_of_others(intent)
+        {
+            self.denied_direct_calls.borrow_mut().insert(intent.address.clone());
+        }
+    }
+
+    /// Whether a call that has failed with this provider is made again, because Cloud Control gets it now.
+    pub(super) fn goes_to_cloud_control(
+        &self,
+        provider: ProviderKind,
+        request: &Request,
+        state: Option<&ResourceState>,
+        error: &Error,
+    ) -> bool {
+        provider == ProviderKind::Service
+            && self.is_denial(error)
+            && !self.has_open_call(&request.address)
+            && self.provider_for(request, state) == ProviderKind::CloudControl
+    }
+
+    /// Whether an error says that the acting role lacks a permission.
+    pub(super) fn is_denial(&self, error: &Error) -> bool {
+        let code = error.details().get("awsCode").and_then(|code| code.as_str()).unwrap_or_default();
+        is_denied_to(&self.settings.budget.acting_role, code, error.message())
+    }
+}
+
+/// Whether a direct update leaves items alone that Cloud Control would remove, although the plan has not named them.
+fn spares_items_of_others(intent: &Intent) -> bool {
+    let mut patched = intent.body.as_array().into_iter().flatten().filter_map(schema::patched);
+    intent.operation == Operation::Update && patched.any(|list| is_updated_by_item(&intent.type_name, &list))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::protocol::journal::tests::intent;
+
+    #[test]
+    fn the_targets_of_a_rule_are_not_left_to_cloud_control() {
+        for (path, expected) in [("/Targets", true), ("/State", false)] {
+            let update = Intent {
+                type_name: "AWS::Events::Rule".into(),
+                body: json!([{ "op": "add", "path": path, "value": [] }]),
+                ..intent("1", Operation::Update)
+            };
+            assert_eq!(spares_items_of_others(&update), expected, "{path}");
+        }
+    }
+}
