@@ -53,7 +53,7 @@ enum Bench {
     Deploy {
         /// What to measure; by default everything
         parts: Vec<Deploys>,
-        /// The revision with which the parts `change` and `requests` compare, both in development builds
+        /// The revision with which the parts `change`, `week`, `routes` and `requests` compare; all parts then use development builds
         #[arg(long, value_name = "REVISION")]
         against: Option<String>,
     },
@@ -125,7 +125,7 @@ enum Deploys {
     Everyday,
     /// The edits of a serverless team's week, such as new routes; needs Node.js
     Week,
-    /// The first deploy of a REST API with 50 routes, beside Cloud Control; needs Node.js
+    /// The first deploy of a REST API with 50 routes, beside Cloud Control or another revision; needs Node.js
     Routes,
     /// From the command or the save until it is live, with the synthesis, beside CDK; also on a terminal
     Watch,
@@ -151,41 +151,38 @@ enum Deploys {
     Upload,
     /// What cdkd needs beside the work of AWS
     Overhead,
-    /// First deploys of six applications
+    /// First deploys of five applications
     First,
+    /// The first deploy of a serverless application
+    Serverless,
     /// First deploys of two apps of four stacks, with and without early creates; needs Node.js
     Layered,
     /// List prices of deploys and of an idle month
     Cost,
 }
 
-fn deploys_against(parts: &[Deploys], revision: &str) -> Result<Vec<Row>, String> {
-    let parts = if parts.is_empty() { &[Deploys::Change, Deploys::Requests] } else { parts };
-    let measure = |part: &Deploys| match part {
-        Deploys::Change => deploy::change::compare_with(revision),
-        Deploys::Requests => deploy::requests::measure(Some(revision)),
-        _ => Err("only the parts `change` and `requests` compare with a revision".to_owned()),
-    };
-    Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
-}
-
-fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
-    // That part compares two plans of the same build.
-    if !matches!(parts, [Deploys::Plan]) {
+fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String> {
+    // Another revision has only development builds, and the part `plan` compares two plans of the same build.
+    if against.is_none() && !matches!(parts, [Deploys::Plan]) {
         cdkd_build::use_release_programs()?;
     }
-    let parts = if parts.is_empty() { Deploys::value_variants() } else { parts };
+
+    let parts = match (parts, against) {
+        ([], None) => Deploys::value_variants(),
+        ([], Some(_)) => &[Deploys::Change, Deploys::Week, Deploys::Routes, Deploys::Requests],
+        _ => parts,
+    };
     let measure = |part: &Deploys| match part {
-        Deploys::Change => deploy::change::measure(),
+        Deploys::Change => against.map_or_else(deploy::change::measure, deploy::change::compare_with),
         Deploys::Everyday => deploy::everyday::measure(),
-        Deploys::Week => deploy::week::measure(),
-        Deploys::Routes => deploy::routes::measure(),
+        Deploys::Week => deploy::week::measure(against),
+        Deploys::Routes => deploy::routes::measure(against),
         Deploys::Watch => deploy::watch::with_tsx(),
         Deploys::TsNode => deploy::watch::with_ts_node(),
         Deploys::Python => deploy::watch::with_python(),
         Deploys::Undo => deploy::rollback::measure(),
         Deploys::Cancel => deploy::cancel::measure(),
-        Deploys::Requests => deploy::requests::measure(None),
+        Deploys::Requests => deploy::requests::measure(against),
         Deploys::Plan => deploy::plan_reads::measure(),
         Deploys::Graph => deploy::graph::branching(),
         Deploys::Unchanged => deploy::graph::unchanged(),
@@ -193,6 +190,7 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
         Deploys::Upload => deploy::upload::measure(),
         Deploys::Overhead => deploy::overhead(),
         Deploys::First => deploy::first_deploys(),
+        Deploys::Serverless => deploy::first_serverless_deploy(),
         Deploys::Layered => deploy::layered::measure(),
         Deploys::Cost => deploy::cost::measure(),
     };
@@ -211,8 +209,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
         Bench::Aged => aged::measure()?,
         Bench::Build(arguments) => build::measure(arguments)?,
         Bench::Assets { parts } => assets(parts)?,
-        Bench::Deploy { parts, against: None } => deploys(parts)?,
-        Bench::Deploy { parts, against: Some(revision) } => deploys_against(parts, revision)?,
+        Bench::Deploy { parts, against } => deploys(parts, against.as_deref())?,
         Bench::Drift => drift::measure()?,
         Bench::Start => start::measure()?,
         Bench::References => references::measure()?,

@@ -1,7 +1,7 @@
 //! `cargo xtask try-upgrade` lets an earlier version of cdkd deploy apps on an emulator, and this version take them over.
 //!
-//! The earlier version leaves a history, a saved plan, a failed deploy and a stack that has expired. The services are asked what
-//! becomes of each.
+//! The earlier version leaves a history, a saved plan, a failed deploy, a stack that has expired, and APIs with routes. The services are
+//! asked what becomes of each.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -37,6 +37,7 @@ const WITH_SECRET: Sample = Sample { name: "secret", stacks: &["Vault"] };
 const WITH_SAVED_PLAN: Sample = Sample { name: "stages", stacks: &["Beta-Data", "Beta-Service"] };
 const FAILING: Sample = Sample { name: "webapp", stacks: &["WebApp"] };
 const EXPIRING: Sample = Sample { name: "nested", stacks: &["Nested"] };
+const WITH_ROUTES: Sample = Sample { name: "routes", stacks: &["Apis"] };
 
 const FIRST: &str = "cdk.out";
 const CHANGED: &str = "cdk.out.changed";
@@ -73,6 +74,7 @@ pub fn run(Arguments { revision }: &Arguments) -> Result<()> {
     account.check_picture(&past.first, "the rollback of the second deploy")?;
 
     account.deploy_saved_plan(&past.plan_id)?;
+    account.change_and_destroy_routes(&past.routes)?;
     println!("This version has taken over all that {revision} has left.");
     Ok(())
 }
@@ -84,6 +86,8 @@ struct Past {
     after_failure: Picture,
     at_upgrade: Picture,
     plan_id: String,
+    /// The resources of [`WITH_ROUTES`].
+    routes: Ignored,
 }
 
 struct Account {
@@ -109,7 +113,13 @@ impl Account {
         for sample in [WITH_HISTORY, WITH_SECRET, WITH_SAVED_PLAN, FAILING] {
             self.deploy(sample, &sample.assembly(FIRST)?, &[])?;
         }
+        let without_routes = self.picture()?;
+        self.deploy(WITH_ROUTES, &WITH_ROUTES.assembly(FIRST)?, &[])?;
+        self.check_routes(&["first"])?;
+
         let first = self.picture()?;
+        let added = first.resources.keys().filter(|id| !without_routes.resources.contains_key(*id));
+        let routes = added.cloned().collect();
 
         self.deploy(WITH_HISTORY, &WITH_HISTORY.assembly(CHANGED)?, &[])?;
         let before_failure = self.picture_changed_since(&first)?;
@@ -125,7 +135,7 @@ impl Account {
 
         self.deploy(EXPIRING, &EXPIRING.assembly(FIRST)?, &["--expire-in=1s"])?;
         let at_upgrade = self.picture_changed_since(&after_failure)?;
-        Ok(Past { first, before_failure, after_failure, at_upgrade, plan_id })
+        Ok(Past { first, before_failure, after_failure, at_upgrade, plan_id, routes })
     }
 
     fn expire(&self) -> Result<()> {
@@ -144,7 +154,7 @@ impl Account {
     }
 
     fn check_stay_unchanged(&self) -> Result<()> {
-        let deployed = [(WITH_HISTORY, CHANGED), (WITH_SECRET, FIRST)];
+        let deployed = [(WITH_HISTORY, CHANGED), (WITH_SECRET, FIRST), (WITH_ROUTES, FIRST)];
         let stacks = deployed.iter().flat_map(|(sample, _)| sample.stacks);
         let apps = DeployedApp {
             aws: &self.aws,
@@ -176,6 +186,45 @@ impl Account {
             return Err(format!("the saved plan has made only these changes: {changes:?}"));
         }
         println!("ok  the saved plan is deployed");
+        Ok(())
+    }
+
+    /// Adds a route to APIs that Cloud Control may have made, takes it away again, and destroys them.
+    fn change_and_destroy_routes(&self, made_earlier: &Ignored) -> Result<()> {
+        let mut others = self.picture()?;
+        others.resources.retain(|id, _| !made_earlier.contains(id));
+
+        self.deploy(WITH_ROUTES, &WITH_ROUTES.assembly(CHANGED)?, &[])?;
+        self.check_routes(&["first", "second"])?;
+        self.deploy(WITH_ROUTES, &WITH_ROUTES.assembly(FIRST)?, &[])?;
+        self.check_routes(&["first"])?;
+
+        self.cdkdctl(&[&["destroy", "--yes"], WITH_ROUTES.stacks].concat())?;
+        self.check_picture(&others, "the destroy of the APIs")
+    }
+
+    /// Calls the routes of both APIs. The function behind each responds with its name, and the others must not be served.
+    fn check_routes(&self, expected: &[&str]) -> Result<()> {
+        let record =
+            self.aws.record(WITH_ROUTES.stacks[0])?.ok_or("the stack with the APIs has no record")?;
+
+        for (output, stage) in [("RestApiId", "prod"), ("HttpApiId", "$default")] {
+            let api = record["outputs"][output].as_str().ok_or("an output of the APIs is missing")?;
+            for route in ["first", "second"] {
+                let path = format!("/_aws/execute-api/{api}/{stage}/{route}");
+                let response = self.aws.api().plain(http::Method::GET, &path, &[])?;
+
+                let is_as_expected = if expected.contains(&route) {
+                    response.text() == route
+                } else {
+                    [403, 404].contains(&response.status)
+                };
+                if !is_as_expected {
+                    return Err(format!("{path} responds with {}: {}", response.status, response.text()));
+                }
+            }
+        }
+        println!("ok  both APIs serve {}", expected.join(" and "));
         Ok(())
     }
 

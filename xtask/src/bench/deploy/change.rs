@@ -18,7 +18,7 @@ const AROUND: [f64; 2] = [1.5, 2.5];
 /// A difference of a few percent needs more runs.
 const COMPARED_RUNS: u32 = 9;
 /// A deploy may take this much longer than that of another revision.
-const SLOWDOWN: f64 = 1.05;
+pub(super) const SLOWDOWN: f64 = 1.05;
 const CDK: &str = "aws-cdk@2.1149.0";
 
 pub fn measure() -> Result<Vec<Row>, String> {

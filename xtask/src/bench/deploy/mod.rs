@@ -12,6 +12,7 @@ pub(super) mod cost;
 pub(super) mod critical_path;
 pub(super) mod everyday;
 pub(super) mod graph;
+mod installation;
 pub(super) mod layered;
 pub(super) mod plan_reads;
 pub(super) mod requests;
@@ -87,7 +88,15 @@ pub fn overhead() -> Result<Vec<Row>, String> {
 pub fn first_deploys() -> Result<Vec<Row>, String> {
     let mut rows = Vec::new();
     at_the_limit(&mut rows)?;
-    applications(&mut rows)?;
+    let apps =
+        vec![("Wide", wide()), ("Website", website()), ("Ec2", ec2()), ("Webapp", webapp()), ("Ecs", ecs())];
+    applications(&mut rows, apps)?;
+    Ok(rows)
+}
+
+pub fn first_serverless_deploy() -> Result<Vec<Row>, String> {
+    let mut rows = Vec::new();
+    applications(&mut rows, vec![("Serverless", serverless())])?;
     Ok(rows)
 }
 
@@ -243,23 +252,16 @@ fn at_the_limit(rows: &mut Vec<Row>) -> Result<(), String> {
     Ok(())
 }
 
-fn applications(rows: &mut Vec<Row>) -> Result<(), String> {
+/// `apps` has the name and the resources of each application.
+fn applications(rows: &mut Vec<Row>, apps: Vec<(&'static str, Value)>) -> Result<(), String> {
     // With the short delay of the tests, instances would start without their roles.
     let aws = local_aws(&Options::default().parameter("PermissionDelay", &IAM_DELAY.to_string()))?;
     let durations = Durations::from_emulator(&aws)?;
-    let mut applications = [
-        ("Wide", wide()),
-        ("Website", website()),
-        ("Serverless", serverless()),
-        ("Ec2", ec2()),
-        ("Webapp", webapp()),
-        ("Ecs", ecs()),
-    ]
-    .map(|(name, resources)| Application {
-        name,
-        critical_path: seconds_to_create(&durations, &resources),
-        resources,
-    });
+    let mut applications = Vec::new();
+    for (name, resources) in apps {
+        let critical_path = seconds_to_create(&durations, &resources);
+        applications.push(Application { name, critical_path, resources });
+    }
     applications.sort_by(|one, other| one.critical_path.total_cmp(&other.critical_path));
     warm_up(&aws)?;
     aws.change_settings(

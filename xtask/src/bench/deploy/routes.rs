@@ -1,14 +1,12 @@
 //! Measures the first deploy of a REST API with 50 routes, under the limits of API Gateway.
 
+use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use cdkd_test_support::Options;
-use serde_json::json;
-
+use super::installation::Installation;
 use super::week::synthesize;
-use crate::bench::app::deploy_seconds;
-use crate::bench::{Row, local_aws, model_durations};
+use crate::bench::{Row, model_durations};
 
 /// How long the deploy may take, compared with one through Cloud Control.
 const BESIDE_CLOUD_CONTROL: f64 = 0.6;
@@ -16,23 +14,33 @@ const BESIDE_CLOUD_CONTROL: f64 = 0.6;
 /// After this pause, API Gateway accepts as many requests at once as it ever does.
 const REST: Duration = Duration::from_secs(5);
 
-pub fn measure() -> Result<Vec<Row>, String> {
-    let aws = local_aws(&Options::default())?;
-    let folder = aws.folder().join("routes");
-    synthesize("routes", &folder, &["Direct", "Controlled"])?;
-    aws.api().invoke("cdkd-bootstrap", &json!({}))?;
-    deploy_seconds(&aws, &folder.join("Role"))?;
-    model_durations(&aws, true)?;
+/// The baseline is this version without direct calls, or a revision from before routes had them.
+pub fn measure(against: Option<&str>) -> Result<Vec<Row>, String> {
+    let earlier = against.map(Installation::earlier).transpose()?;
+    let current = Installation::current()?;
+    let folder = current.aws.folder().join("routes");
+    synthesize("routes", &folder, &["Routes"])?;
+    let direct = time_first_deploy(&current, &folder)?;
 
-    sleep(REST);
-    let direct = deploy_seconds(&aws, &folder.join("Direct"))?;
-    aws.api().set_service_calls(false)?;
-    sleep(REST);
-    let controlled = deploy_seconds(&aws, &folder.join("Controlled"))?;
+    let baseline = if let Some(earlier) = earlier {
+        time_first_deploy(&earlier, &folder)?
+    } else {
+        let controlled = Installation::current()?;
+        controlled.aws.api().set_service_calls(false)?;
+        time_first_deploy(&controlled, &folder)?
+    };
 
     Ok(vec![
         Row::new("a first REST API with 50 routes", direct, "s"),
-        Row::new("  through Cloud Control alone", controlled, "s"),
-        Row::new("  compared with that", direct / controlled, "times").below(BESIDE_CLOUD_CONTROL),
+        Row::new(format!("  {}", against.unwrap_or("through Cloud Control alone")), baseline, "s"),
+        Row::new("  compared with that", direct / baseline, "times").below(BESIDE_CLOUD_CONTROL),
     ])
+}
+
+fn time_first_deploy(installation: &Installation, folder: &Path) -> Result<f64, String> {
+    installation.deploy_seconds(&folder.join("Role"))?;
+    model_durations(&installation.aws, true)?;
+
+    sleep(REST);
+    installation.deploy_seconds(&folder.join("Routes"))
 }

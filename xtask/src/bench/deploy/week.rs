@@ -5,12 +5,13 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use cdkd_test_support::{LocalAws, Options, workspace};
+use cdkd_test_support::workspace;
 use serde_json::json;
 
+use super::change::SLOWDOWN;
 use super::critical_path::{Durations, IAM_DELAY};
-use crate::bench::app::deploy_seconds;
-use crate::bench::{Row, guessed, local_aws, median};
+use super::installation::Installation;
+use crate::bench::{Row, guessed, median};
 
 /// Each stack goes through the whole week.
 const STACKS: [&str; 3] = ["Week1", "Week2", "Week3"];
@@ -39,8 +40,9 @@ enum Work {
 }
 
 enum Bound {
-    /// The work of the services, and so many seconds.
-    BesideWork(f64),
+    /// The time of another revision if one is named, and otherwise the work of the services and [`AROUND`]. That revision skips the
+    /// other edits, so these have to come first.
+    NoSlower,
     /// So many deploys of new code, or the work of the services and [`AROUND_ROUTE`] if that is more.
     InDeploysOfCode(f64),
     /// Cloud Control does most of the work.
@@ -51,9 +53,9 @@ const AROUND: f64 = 1.5;
 const AROUND_ROUTE: f64 = 2.0;
 
 const EDITS: [Edit; 8] = [
-    Edit { id: "code", title: "new code", work: &[Work::Update], bound: Bound::BesideWork(AROUND) },
-    Edit { id: "variable", title: "a variable", work: &[Work::Update], bound: Bound::BesideWork(AROUND) },
-    Edit { id: "grant", title: "a grant", work: &[Work::Calls("iam", 1)], bound: Bound::BesideWork(AROUND) },
+    Edit { id: "code", title: "new code", work: &[Work::Update], bound: Bound::NoSlower },
+    Edit { id: "variable", title: "a variable", work: &[Work::Update], bound: Bound::NoSlower },
+    Edit { id: "grant", title: "a grant", work: &[Work::Calls("iam", 1)], bound: Bound::NoSlower },
     Edit {
         id: "rest-route",
         title: "a route of a REST API",
@@ -76,12 +78,12 @@ const EDITS: [Edit; 8] = [
     Edit {
         id: "function",
         title: "a new function with its route",
-        // The resource and the method do not wait until the function is active.
+        // The resource, the method and the deployment do not wait until the function is active.
         work: &[
             Work::Calls("iam", 2),
             Work::Propagation,
             Work::Create("AWS::Lambda::Function"),
-            Work::Calls("apigateway", 3),
+            Work::Calls("apigateway", 2),
             Work::Calls("lambda", 2),
         ],
         bound: Bound::InDeploysOfCode(2.5),
@@ -117,33 +119,38 @@ impl Edit {
     }
 }
 
-pub fn measure() -> Result<Vec<Row>, String> {
-    let aws = local_aws(&Options::default())?;
-    let durations = Durations::from_emulator(&aws)?;
-    let folder = aws.folder().join("week");
+pub fn measure(against: Option<&str>) -> Result<Vec<Row>, String> {
+    let earlier = against.map(Installation::earlier).transpose()?;
+    let current = Installation::current()?;
+    let durations = Durations::from_emulator(&current.aws)?;
+    let folder = current.aws.folder().join("week");
     synthesize("week", &folder, &STACKS)?;
-    aws.api().invoke("cdkd-bootstrap", &json!({}))?;
 
-    for stack in STACKS {
-        deploy_seconds(&aws, &folder.join(format!("{stack}-first")))?;
+    for installation in earlier.iter().chain([&current]) {
+        deploy_first_versions(installation, &folder)?;
     }
-    // The first roles have to be known everywhere before the delay applies to them.
-    sleep(Duration::from_secs_f64(IAM_DELAY));
-    aws.change_settings(&json!({ "time_factor": 1, "iam_delay": IAM_DELAY }))?;
 
     let mut rows = Vec::new();
     let mut code = None;
     for edit in &EDITS {
-        let seconds = time_edit(&aws, &folder, edit)?;
+        let baseline = earlier.as_ref().filter(|_| matches!(edit.bound, Bound::NoSlower));
+        let Medians { seconds, of_baseline } = time_edit(&current, baseline, &folder, edit)?;
         let code = *code.get_or_insert(seconds);
         let work = edit.seconds_of_services(&durations);
 
         let row = Row::new(edit.title, seconds, "s");
-        rows.push(match edit.bound {
-            Bound::BesideWork(around) => row.below(work + around),
-            Bound::InDeploysOfCode(deploys) => row.below((deploys * code).max(work + AROUND_ROUTE)),
-            Bound::None => row,
-        });
+        match (&edit.bound, against.zip(of_baseline)) {
+            (Bound::NoSlower, Some((revision, of_baseline))) => rows.extend([
+                row,
+                Row::new(format!("  {revision}"), of_baseline, "s"),
+                Row::new("  compared with that", seconds / of_baseline, "times").below(SLOWDOWN),
+            ]),
+            (Bound::InDeploysOfCode(deploys), _) => {
+                rows.push(row.below((deploys * code).max(work + AROUND_ROUTE)))
+            }
+            (Bound::NoSlower, None) => rows.push(row.below(work + AROUND)),
+            (Bound::None, _) => rows.push(row),
+        }
         rows.push(Row::new("  in deploys of new code", seconds / code, "times"));
         rows.push(Row::new("  the work of the services", work, "s"));
         rows.push(guessed(&durations, |durations| edit.seconds_of_services(durations)));
@@ -151,15 +158,44 @@ pub fn measure() -> Result<Vec<Row>, String> {
     Ok(rows)
 }
 
-fn time_edit(aws: &LocalAws, folder: &Path, edit: &Edit) -> Result<f64, String> {
-    let mut times = Vec::new();
+/// Creates the stacks, and then lets the emulator take as long as AWS.
+fn deploy_first_versions(installation: &Installation, folder: &Path) -> Result<(), String> {
+    for stack in STACKS {
+        installation.deploy_seconds(&folder.join(format!("{stack}-first")))?;
+    }
+
+    // The first roles have to be known everywhere before the delay applies to them.
+    sleep(Duration::from_secs_f64(IAM_DELAY));
+    Ok(installation.aws.change_settings(&json!({ "time_factor": 1, "iam_delay": IAM_DELAY }))?)
+}
+
+struct Medians {
+    seconds: f64,
+    of_baseline: Option<f64>,
+}
+
+/// Deploys an edit to each stack. The two installations take turns, so that they meet the same load.
+fn time_edit(
+    current: &Installation,
+    baseline: Option<&Installation>,
+    folder: &Path,
+    edit: &Edit,
+) -> Result<Medians, String> {
+    let mut own_times = Vec::new();
+    let mut baseline_times = Vec::new();
+
     for stack in STACKS {
         if edit.id == "rest-route" {
             sleep(BETWEEN_DEPLOYMENTS);
         }
-        times.push(deploy_seconds(aws, &folder.join(format!("{stack}-{}", edit.id)))?);
+
+        let assembly = folder.join(format!("{stack}-{}", edit.id));
+        own_times.push(current.deploy_seconds(&assembly)?);
+        if let Some(baseline) = baseline {
+            baseline_times.push(baseline.deploy_seconds(&assembly)?);
+        }
     }
-    Ok(median(times))
+    Ok(Medians { seconds: median(own_times), of_baseline: baseline.map(|_| median(baseline_times)) })
 }
 
 /// Writes the assemblies of one kind of app in `tests/apps/week`, for each of these stacks.
