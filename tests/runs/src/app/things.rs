@@ -42,6 +42,9 @@ pub enum ThingKind {
     InStack,
     Keyed,
     Namespace,
+    Permission,
+    Integration,
+    Route,
 }
 
 /// A resource, as numbers from which each type takes what it needs.

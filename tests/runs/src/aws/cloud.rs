@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::functions::target_of;
 use super::types::{
-    self, KEYED, ROLE, ROLE_POLICY, SUBSCRIPTION, WITH_DISTINCT_IDS, identifier_in, schema_of,
+    self, KEYED, ROLE, ROLE_POLICY, ROUTE, SUBSCRIPTION, WITH_DISTINCT_IDS, identifier_in, schema_of,
 };
 use super::{ACCOUNT, REGION, SECOND_REGION, account};
 use crate::runtime;
@@ -45,6 +45,11 @@ pub fn function_arn(name: &str) -> String {
 
 pub fn text<'v>(value: &'v Value, name: &str) -> &'v str {
     value[name].as_str().unwrap_or_default()
+}
+
+/// Returns the id that a resource has within its [scope](types::scope).
+pub fn last_part(id: &str) -> &str {
+    id.rsplit('|').next().unwrap_or(id)
 }
 
 /// Returns the id of the queue or the layer that a value names.
@@ -98,7 +103,9 @@ impl Resource {
 
     /// Whether the resource with this id has a [unique name](types::unique_name).
     pub fn has_name(&self, id: &str, name: &str) -> bool {
-        identifier_in(id) == name || self.properties["Endpoint"] == name
+        identifier_in(id) == name
+            || self.properties["Endpoint"] == name
+            || self.properties["RouteKey"] == name
     }
 
     pub fn tags(&self) -> BTreeMap<String, Value> {
@@ -138,8 +145,12 @@ impl Resource {
         let mut model = self.properties.clone();
 
         schema.strip_write_only(&mut model);
+        let own_id = match types::scope(&self.type_name, &self.properties) {
+            Some(_) => last_part(id),
+            None => identifier_in(id),
+        };
         for path in &schema.read_only {
-            model[path.top()] = json!(identifier_in(id));
+            model[path.top()] = json!(own_id);
         }
         model
     }
@@ -222,6 +233,8 @@ pub struct Cloud {
     pub allows_all: bool,
     /// When the last slow update of a function ends, by the serial of the function.
     pub updating_until: BTreeMap<u64, i64>,
+    /// Until when a new function is pending, by its serial.
+    pub pending_until: BTreeMap<u64, i64>,
     serial: u64,
 }
 
@@ -316,6 +329,11 @@ impl Cloud {
         until.is_some_and(|until| runtime::now() < *until)
     }
 
+    pub fn is_pending(&self, id: &str) -> bool {
+        let until = self.resources.get(id).and_then(|resource| self.pending_until.get(&resource.serial));
+        until.is_some_and(|until| runtime::now() < *until)
+    }
+
     pub fn versions_of(&self, function: &str) -> impl Iterator<Item = (&String, &Resource)> {
         self.resources.iter().filter(move |(_, resource)| {
             resource.type_name == VERSION && resource.properties["FunctionName"] == function
@@ -343,6 +361,11 @@ impl Cloud {
         let mut aliases = self.resources.values().filter(|resource| resource.type_name == ALIAS);
         match (resource.type_name.as_str(), operation) {
             _ if resource.properties["VisibilityTimeout"] == TOO_LONG => Some(Refusal::InvalidRequest),
+            (ROUTE, Operation::Create | Operation::Update)
+                if self.namesake(ROUTE, &resource.properties).is_some_and(|other| other != id) =>
+            {
+                Some(Refusal::AlreadyExists)
+            }
             (VERSION, Operation::Delete) if aliases.any(|alias| target_of(&alias.properties) == id) => {
                 Some(Refusal::InUse)
             }
@@ -432,6 +455,14 @@ impl Cloud {
 
 /// Returns the id of a new resource, and gives it a name if it needs one.
 fn new_id(actor: &Actor, type_name: &str, properties: &mut Value, serial: u64) -> String {
+    // The caller of Lambda chooses the id of a permission.
+    let chosen = properties.as_object_mut().and_then(|fields| fields.shift_remove("StatementId"));
+    if let Some(scope) = types::scope(type_name, properties) {
+        let generated = format!("id-{serial:08}");
+        let own_id = chosen.as_ref().and_then(Value::as_str).unwrap_or(&generated);
+        return types::id_of(type_name, &format!("{scope}|{own_id}"));
+    }
+
     if !WITH_DISTINCT_IDS.contains(&type_name) {
         let identifier = match types::unique_name(type_name, properties) {
             Some(_) if type_name == SUBSCRIPTION => format!("{}:{serial:08}", text(properties, "TopicArn")),

@@ -30,13 +30,18 @@ pub fn answer(
     let name = name.rsplit(":function:").next().unwrap_or(name);
     let arn = function_arn(name);
     let is_updating = cloud.is_updating(name);
+    let is_pending = cloud.is_pending(name);
     let done = match (method, rest) {
         ("POST", "") => create(cloud, actor, input),
         _ if !cloud.resources.contains_key(name) => Err(Refusal::NotFound),
         ("GET", "") => {
             let status = if is_updating { "InProgress" } else { "Successful" };
             let tags = cloud.resources[name].tags();
-            Ok(json!({ "Configuration": { "LastUpdateStatus": status, "State": "Active" }, "Tags": tags }))
+            let state = if is_pending { "Pending" } else { "Active" };
+            Ok(json!({ "Configuration": { "LastUpdateStatus": status, "State": state }, "Tags": tags }))
+        }
+        ("POST", "/versions") | ("PUT", "/configuration") if is_pending => {
+            return Err(failure(409, "ResourceConflictException", "The function is pending."));
         }
         ("POST", "/versions") | ("PUT", "/configuration") if is_updating => {
             return Err(failure(409, "ResourceConflictException", "An update is in progress."));
@@ -72,7 +77,7 @@ pub fn set(resource: &mut Value, input: &Value) {
     }
 }
 
-/// Creates a function with the model that Cloud Control would give it. Every third one takes no changes for a while.
+/// Creates a function with the model that Cloud Control would give it. Every third one is pending for a while.
 fn create(cloud: &mut Cloud, actor: &Actor, input: &Value) -> Result<Value, Refusal> {
     let mut function = input.clone();
     let tags = input["Tags"].as_object().into_iter().flatten();
@@ -84,7 +89,7 @@ fn create(cloud: &mut Cloud, actor: &Actor, input: &Value) -> Result<Value, Refu
     let name = cloud.create(actor, FUNCTION, function)?;
     let serial = cloud.resources[&name].serial;
     if serial.is_multiple_of(3) {
-        cloud.updating_until.insert(serial, runtime::now() + SLOW_CREATE);
+        cloud.pending_until.insert(serial, runtime::now() + SLOW_CREATE);
     }
     Ok(json!({}))
 }

@@ -191,6 +191,9 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
         "sns" if body.starts_with(b"Action=Publish") => {
             response(200, xml(&json!({ "PublishResponse": { "PublishResult": { "MessageId": "1" } } })), &[])
         }
+        "apigateway" | "lambda" if service == "apigateway" || request.uri().contains("/policy") => {
+            answer_for_child(&account, caller, &actor(role), service, request).await
+        }
         "lambda"
             if !(request.uri().contains("/functions/cdkd-") && request.uri().ends_with("/invocations")) =>
         {
@@ -284,6 +287,29 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                     json!({ "__type": failure.code, "message": failure.message }).to_string(),
                 ),
             }
+        }
+    }
+}
+
+/// Answers a request for a child of an API, or for a permission of a function.
+async fn answer_for_child(
+    account: &Account,
+    caller: Option<&Caller>,
+    actor: &Actor,
+    service: &str,
+    request: &HttpRequest,
+) -> HttpResponse {
+    let (path, _) = path_and_query(request.uri());
+    // The path begins with the version of the API and the kind of the parent.
+    let action = format!("{} {}", request.method(), path.splitn(3, '/').last().unwrap_or_default());
+    let input = serde_json::from_slice(request.body().bytes().unwrap_or_default()).unwrap_or_default();
+    let target = if request.method() == "GET" { Target::Read } else { Target::Resource };
+
+    let effect = || direct::answer(account, actor, service, &action, input);
+    match faults::serve(caller, target, || action.clone(), effect).await {
+        Ok(output) => response(200, output.to_string(), &[]),
+        Err(Failure { status, code, message, .. }) => {
+            response(status.unwrap_or(503), json!({ "__type": code, "message": message }).to_string(), &[])
         }
     }
 }

@@ -36,6 +36,12 @@ pub const CHECK: &str = "AWS::Route53::HealthCheck";
 pub const NAMESPACE: &str = "AWS::RedshiftServerless::Namespace";
 /// The write-only property by which a namespace asks for a snapshot before its delete.
 pub const LAST_SNAPSHOT: &str = "FinalSnapshotName";
+/// A direct create that chooses the id, which a handler would generate.
+pub const PERMISSION: &str = "AWS::Lambda::Permission";
+/// A generated id, and a mark that is removed again.
+pub const INTEGRATION: &str = "AWS::ApiGatewayV2::Integration";
+/// A generated id without marks, in a place that only one can have.
+pub const ROUTE: &str = "AWS::ApiGatewayV2::Route";
 /// A single-resource stack.
 pub const IN_STACK: &str = "AWS::WAF::IPSet";
 /// A handler that replaces its resource when `Key` changes.
@@ -78,10 +84,20 @@ pub fn parent(type_name: &str, properties: &Value) -> Option<String> {
     }
 }
 
+/// Returns the API or the function with which the identifier of a resource begins. These are outside of the apps, and always exist.
+pub fn scope<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
+    match type_name {
+        PERMISSION => Some(text(properties, "FunctionName")),
+        INTEGRATION | ROUTE => Some(text(properties, "ApiId")),
+        _ => None,
+    }
+}
+
 /// Returns what no two resources of a type can share, if the properties have it.
 pub fn unique_name(type_name: &str, properties: &Value) -> Option<String> {
     match type_name {
         SUBSCRIPTION => Some(text(properties, "Endpoint").to_owned()),
+        ROUTE => Some(text(properties, "RouteKey").to_owned()),
         _ => schema::identifier(&schema_of(type_name), properties),
     }
 }

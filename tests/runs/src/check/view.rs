@@ -130,7 +130,7 @@ pub struct View {
     stacks: BTreeMap<StackName, Seen>,
     /// The resources that are no things. The [ledger](super::things::Ledger) has those.
     pub resources: BTreeMap<String, Resource>,
-    /// The functions whose updates Lambda is still applying.
+    /// The functions that are pending, or whose updates Lambda is still applying.
     pub updating: BTreeSet<String>,
     pub cloudformation: Stacks,
 }
@@ -148,7 +148,8 @@ impl View {
         let cloud = account.cloud.borrow();
         let mut resources = cloud.resources.clone();
         resources.retain(|_, resource| !is_thing(resource));
-        let updating = resources.keys().filter(|id| cloud.is_updating(id)).cloned().collect();
+        let updating =
+            resources.keys().filter(|id| cloud.is_updating(id) || cloud.is_pending(id)).cloned().collect();
         let cloudformation = account.cloudformation.borrow().clone();
         Self { stacks, resources, updating, cloudformation }
     }

@@ -7,8 +7,8 @@ use cdkd_core::input::options::Options;
 
 use super::Generator;
 use crate::app::things::ThingKind::{
-    self, Check, Filter, Group, InStack, KeyAlias, Keyed, Namespace, Parameter, Policy, Role, RolePolicy,
-    Stream, Subscription, Table, TopicPolicy,
+    self, Check, Filter, Group, InStack, Integration, KeyAlias, Keyed, Namespace, Parameter, Permission,
+    Policy, Role, RolePolicy, Route, Stream, Subscription, Table, TopicPolicy,
 };
 use crate::app::things::{CHOICES, LETTERS, Letter, Thing};
 use crate::app::{Edit, Setting, StackName, app_of};
@@ -21,12 +21,13 @@ const STACKS: [StackName; 2] = ['A', 'D'];
 /// The things of one history are of a few kinds that have to do with each other, so that they meet often.
 type Family = &'static [ThingKind];
 
-const FAMILIES: [Family; 8] = [
+const FAMILIES: [Family; 9] = [
     &[Table, Table, Parameter],
     &[Policy, RolePolicy, Role],
     &[Role, Policy],
     &[KeyAlias, Subscription, TopicPolicy],
     &[Filter, Group, Stream],
+    &[Integration, Route, Permission],
     &[Namespace, Namespace, Table],
     &[Keyed, InStack, Check, Parameter],
     &[

@@ -8,7 +8,8 @@ use crate::app::StackName;
 use crate::app::things::{FOREIGN, OUTSIDE};
 use crate::aws::cloud::{Actor, PARAMETER};
 use crate::aws::types::{
-    FILTER, GROUP, KEY_ALIAS, ROLE, ROLE_POLICY, STREAM, SUBSCRIPTION, TABLE, TOPIC_PART, set_tags, topic_arn,
+    FILTER, GROUP, KEY_ALIAS, ROLE, ROLE_POLICY, ROUTE, STREAM, SUBSCRIPTION, TABLE, TOPIC_PART, set_tags,
+    topic_arn,
 };
 use crate::aws::{Account, REGION, STATE_BUCKET, parsed};
 use crate::synthesis::things::PARAMETER_MARK;
@@ -38,6 +39,10 @@ pub fn create_foreign(account: &Account) {
         (TOPIC_PART, json!({ "TopicArn": topic_arn(FOREIGN), "PolicyDocument": document })),
         (FILTER, json!({ "FilterName": FOREIGN, "LogGroupName": parent })),
         (STREAM, json!({ "LogStreamName": FOREIGN, "LogGroupName": parent })),
+        (
+            ROUTE,
+            json!({ "ApiId": parent, "RouteKey": FOREIGN, "AuthorizationType": "NONE", "Target": parent }),
+        ),
         (PARAMETER, json!({ "Name": FOREIGN, PARAMETER_MARK.0: PARAMETER_MARK.1 })),
     ]);
 

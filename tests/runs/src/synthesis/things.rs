@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::app::things::{CHOICES, FOREIGN, OUTSIDE, PREFIX, Thing, ThingKind, Things};
+use crate::app::things::{CHOICES, FOREIGN, Letter, OUTSIDE, PREFIX, Thing, ThingKind, Things};
 use crate::aws::cloud::{PARAMETER, function_arn};
 use crate::aws::handlers::KEYED_HANDLER;
 use crate::aws::types::{self, INVALID, topic_arn};
@@ -21,7 +21,7 @@ pub fn template(things: &Things) -> Value {
 
     for (letter, thing) in &things.declared {
         let id = format!("{PREFIX}{letter}");
-        add(&mut template, &id, resource(things, thing));
+        add(&mut template, &id, resource(things, *letter, thing));
         if let Some(name) = things.export_name(*letter) {
             template["Outputs"][&id]["Export"] = json!({ "Name": name });
         }
@@ -76,11 +76,14 @@ const fn type_name(kind: ThingKind) -> &'static str {
         ThingKind::InStack => types::IN_STACK,
         ThingKind::Keyed => types::KEYED,
         ThingKind::Namespace => types::NAMESPACE,
+        ThingKind::Permission => types::PERMISSION,
+        ThingKind::Integration => types::INTEGRATION,
+        ThingKind::Route => types::ROUTE,
     }
 }
 
-fn resource(things: &Things, thing: &Thing) -> Value {
-    let mut properties = properties(things, thing);
+fn resource(things: &Things, letter: Letter, thing: &Thing) -> Value {
+    let mut properties = properties(things, letter, thing);
     if let Some(properties) = properties.as_object_mut() {
         properties.retain(|_, value| !value.is_null());
     }
@@ -109,7 +112,7 @@ fn reference(things: &Things, kinds: &[ThingKind], choice: usize) -> Value {
 }
 
 /// Returns the properties of a thing, with `null` for those that it does not have.
-fn properties(things: &Things, thing: &Thing) -> Value {
+fn properties(things: &Things, letter: Letter, thing: &Thing) -> Value {
     use ThingKind::{Check, Filter, Group, InStack, Keyed, Policy, Role, Table};
 
     let Thing { parent, more, .. } = *thing;
@@ -160,6 +163,19 @@ fn properties(things: &Things, thing: &Thing) -> Value {
         }
         ThingKind::Namespace => json!({
             "NamespaceName": name, "AdminUsername": setting, types::LAST_SNAPSHOT: "last", "Tags": tags,
+        }),
+        ThingKind::Permission => json!({
+            "FunctionName": OUTSIDE[parent % 2], "Action": "lambda:InvokeFunction", "Principal": setting,
+        }),
+        ThingKind::Integration => json!({
+            "ApiId": OUTSIDE[thing.fixed % 2], "IntegrationType": "HTTP_PROXY", "IntegrationUri": setting,
+            "Description": optional_text,
+        }),
+        // Two stacks can want the same key, but the routes of one stack cannot exchange theirs.
+        ThingKind::Route => json!({
+            "ApiId": OUTSIDE[0], "RouteKey": if name == FOREIGN { name.to_owned() } else { format!("GET /{letter}") },
+            "AuthorizationType": "NONE", "OperationName": setting,
+            "Target": reference(things, &[ThingKind::Integration], parent),
         }),
         Check => json!({ "HealthCheckConfig": { "Type": fixed, "ResourcePath": setting } }),
         ThingKind::Parameter => json!({

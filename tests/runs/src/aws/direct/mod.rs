@@ -1,7 +1,9 @@
-//! The direct calls of IAM, KMS, SNS and CloudWatch Logs, as far as the types of the apps need them.
+//! The direct calls of API Gateway, IAM, KMS, SNS and CloudWatch Logs, and those for permissions of Lambda, as far as the types of the apps need them.
 
+mod api_gateway;
 mod iam;
 mod kms;
+mod lambda;
 mod logs;
 mod sns;
 
@@ -27,10 +29,16 @@ pub fn answer(
 
     let cloud = &mut account.cloud.borrow_mut();
     let answered = match service {
+        "apigateway" => api_gateway::answer(cloud, actor, action, &input).map_err(api_gateway::code),
+        "lambda" => lambda::answer(cloud, actor, action, input).map_err(lambda::code),
         "iam" => iam::answer(cloud, actor, action, input).map_err(iam::code),
         "kms" => kms::answer(cloud, actor, action, input).map_err(kms::code),
         "sns" => sns::answer(cloud, actor, action, input).map_err(|_| "NotFound"),
         _ => logs::answer(cloud, actor, action, input).map_err(logs::code),
     };
-    answered.map_err(|code| failure(400, code, "the request is refused"))
+    answered.map_err(|code| {
+        // API Gateway and Lambda have one code for all conflicts, so only the message says that something exists.
+        let is_duplicate = ["ConflictException", "ResourceConflictException"].contains(&code);
+        failure(400, code, if is_duplicate { "it already exists" } else { "the request is refused" })
+    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_core::run::documents::done::{DoneStep, Work};
+use cdkd_core::services::MARK;
 use serde_json::{Value, json};
 
 use super::Report;
@@ -20,14 +21,18 @@ pub fn resources(template: &Value) -> impl Iterator<Item = (&String, &Value)> {
     all.filter(|(_, resource)| resource.get("Condition").is_none())
 }
 
-/// Returns properties without the tags that no template has set, and without a default that an update has restored.
+/// Returns properties without the tags and marks that no template has set, and without a default that an update has restored.
 pub fn plain(properties: &Value) -> Value {
     let mut own_tags = tags(properties);
     own_tags.retain(|key, _| key == "team");
 
     let mut plain = properties.clone();
     plain["Tags"] = json!(own_tags);
+    if let Some((own, _)) = text(properties, "Description").split_once(MARK) {
+        plain["Description"] = json!(own.trim_end());
+    }
     if let Some(members) = plain.as_object_mut() {
+        members.retain(|name, value| name != "Description" || value != "");
         members.retain(|name, value| name != "FilterPolicyScope" || value != "MessageAttributes");
     }
     plain
