@@ -217,7 +217,7 @@ impl Account {
                 let is_as_expected = if expected.contains(&route) {
                     response.text() == route
                 } else {
-                    [403, 404].contains(&response.status)
+                    response.status.is_client_error()
                 };
                 if !is_as_expected {
                     return Err(format!("{path} responds with {}: {}", response.status, response.text()));

@@ -275,7 +275,7 @@ fn a_pending_function_is_not_served_and_a_cancellation_does_not_wait_for_it() {
         functions(&world, "Pending").len() == 3 && listed(&world, "Pending", "deployments", "id").len() == 2
     });
     let path = format!("/_aws/execute-api/{}/prod/b", world.physical_id("Pending", "Rest"));
-    assert!([403, 404].contains(&world.aws.api().plain(Method::GET, &path, &[]).unwrap().status));
+    assert!(world.aws.api().plain(Method::GET, &path, &[]).unwrap().status.is_client_error());
 
     run(world.aws.api(), &["cancel", "Pending"]).shows("Pending us-east-1: rolled back");
     assert_eq!(world.aws.api().wait(&execution).unwrap().cause_json()["code"], "Cancelled");

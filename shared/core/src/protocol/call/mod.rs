@@ -399,18 +399,26 @@ impl Recover {
     pub(crate) fn within_same_run(budget: TimeBudget, open: Open) -> Self {
         Self { may_fail: true, ..Self::new(budget, open) }
     }
+
+    /// Whether the role was denied a direct call that had not been accepted. Cloud Control may get the next call of the step. If it
+    /// cannot, that call fails as quickly as this one.
+    fn is_denied_directly(&self, error: &Error) -> bool {
+        let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
+        self.open.intent.provider == Some(ProviderKind::Service)
+            && self.open.request_token.is_none()
+            && is_denied_to(&self.budget.acting_role, code, error.message())
+    }
 }
 
 /// Whether a step fails because its call has failed, `elapsed` after it was sent. Otherwise the step makes another call.
 /// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
 fn is_final(
     error: &Error,
-    open: &Open,
+    intent: &Intent,
     elapsed: Duration,
     may_wait_for_users: bool,
     acting_role: &str,
 ) -> bool {
-    let intent = &open.intent;
     let operation = intent.operation;
     let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
     let is_fresh = elapsed < IAM_PROPAGATION.timeout;
@@ -422,12 +430,6 @@ fn is_final(
     };
 
     if falls_back(intent, code, error.message()) {
-        return false;
-    }
-
-    // Cloud Control may get the next call. If it cannot, that call fails as quickly as this one.
-    let is_direct = intent.provider == Some(ProviderKind::Service);
-    if is_direct && open.request_token.is_none() && is_denied_to(acting_role, code, error.message()) {
         return false;
     }
 
@@ -455,9 +457,10 @@ impl Machine for Recover {
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
                 if self.may_fail
+                    && !self.is_denied_directly(&error)
                     && is_final(
                         &error,
-                        &self.open,
+                        &self.open.intent,
                         elapsed,
                         may_wait_for_users,
                         &self.budget.acting_role,
