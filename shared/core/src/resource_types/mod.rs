@@ -36,7 +36,7 @@ pub(crate) use by_service::cloudformation::{CFN_JSON, WAIT_CONDITION, is_for_sam
 pub(crate) use by_service::containers::{ECS_SERVICE, TASK_DEFINITION};
 pub(crate) use by_service::databases::{decides_stream, is_table_stream};
 pub(crate) use by_service::iam::is_of_iam;
-pub(crate) use by_service::lambda::{DEPLOYMENT_GROUP, LAMBDA_ALIAS};
+pub(crate) use by_service::lambda::{DEPLOYMENT_GROUP, LAMBDA_ALIAS, polls_queue};
 pub(crate) use by_service::load_balancing::is_list_of_settings;
 pub(crate) use companions::{OnDelete, companion};
 pub use console::console_link;

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use super::{Operation, Step};
 use crate::address::ResourceAddress;
 use crate::name::{LogicalId, ResourceType};
-use crate::resource_types::facts;
+use crate::resource_types::{facts, polls_queue};
 use crate::schedule::Needs;
 
 /// Whether others can use a resource of this type before AWS has finished it.
@@ -85,13 +85,11 @@ fn has_callers(step: &Step) -> bool {
 /// Whether a step connects a function with a queue that the same plan creates. It need not wait for what is behind the function: the
 /// queue has no backlog, and keeps a message whose processing fails.
 fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s Step>) -> bool {
-    let is_new =
-        |step: &Step, type_name: &str| step.operation == Operation::Create && step.type_name == type_name;
-
-    // The mapping of a stream may name a queue as the destination of its failures.
-    is_new(step, "AWS::Lambda::EventSourceMapping")
-        && step.desired.get("DestinationConfig").is_none()
-        && referred_to.any(|needed| is_new(needed, "AWS::SQS::Queue"))
+    step.operation == Operation::Create
+        && referred_to.any(|needed| {
+            needed.operation == Operation::Create
+                && polls_queue(&step.type_name, &step.desired, &needed.type_name)
+        })
 }
 
 /// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what

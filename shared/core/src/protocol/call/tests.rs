@@ -360,7 +360,12 @@ fn p18_the_fewer_calls_wait_for_permissions_the_sooner_each_is_repeated() {
 fn an_open_direct_call_that_is_denied_to_the_role_does_not_fail_its_step() {
     let message = "User: arn:aws:sts::1:assumed-role/cdkd-exec/cdkd is not authorized";
     for (provider, goes_on) in [(ProviderKind::Service, true), (ProviderKind::CloudControl, false)] {
-        let intent = Intent { provider: Some(provider), at: NOW, ..intent("1", Operation::Update) };
+        let intent = Intent {
+            provider: Some(provider),
+            client_token: "token".into(),
+            at: NOW,
+            ..intent("1", Operation::Update)
+        };
         let open = Open { intent, request_token: None, identifier: None };
         let denied = Reply::ProviderResult(Err(crate::provider::refusal("AccessDenied", message)));
 

@@ -85,6 +85,14 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
+/// Whether a resource is an event source mapping, and one that its properties refer to is its queue.
+pub(crate) fn polls_queue(type_name: &str, properties: &Value, referred_type: &str) -> bool {
+    // The mapping of a stream may name a queue as the destination of its failures.
+    type_name == "AWS::Lambda::EventSourceMapping"
+        && referred_type == "AWS::SQS::Queue"
+        && properties.get("DestinationConfig").is_none()
+}
+
 /// Functions on managed instances and durable ones may have other defaults.
 fn defaults_of_function(function: &Value) -> Value {
     let is_ordinary = function["CapacityProviderConfig"].is_null() && function["DurableConfig"].is_null();
