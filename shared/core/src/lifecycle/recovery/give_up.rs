@@ -120,7 +120,10 @@ impl Engine<'_> {
             Ending::Await => self.log.begin_wait_for_service(&intent.address),
             Ending::Leave => {
                 *is_cancelled = true;
-                let message = format!("cdkd stopped waiting for the {}, which AWS may still finish", intent.operation.name());
+                let message = format!(
+                    "cdkd stopped waiting for the {}, which AWS may still finish",
+                    intent.operation.name()
+                );
                 let status = Status::Failed { code: CANCELLED.to_owned(), message };
                 return Ok(Progress { status, ..progress });
             }
