@@ -205,13 +205,9 @@ impl Account {
 
     /// Calls the routes of both APIs. The function behind each responds with its name, and the others must not be served.
     fn check_routes(&self, expected: &[&str]) -> Result<()> {
-        let record =
-            self.aws.record(WITH_ROUTES.stacks[0])?.ok_or("the stack with the APIs has no record")?;
-
-        for (output, stage) in [("RestApiId", "prod"), ("HttpApiId", "$default")] {
-            let api = record["outputs"][output].as_str().ok_or("an output of the APIs is missing")?;
+        for stage in self.stages_of_apis()? {
             for route in ["first", "second"] {
-                let path = format!("/_aws/execute-api/{api}/{stage}/{route}");
+                let path = format!("/_aws/execute-api/{stage}/{route}");
                 let response = self.aws.api().plain(http::Method::GET, &path, &[])?;
 
                 let is_as_expected = if expected.contains(&route) {
@@ -226,6 +222,23 @@ impl Account {
         }
         println!("ok  both APIs serve {}", expected.join(" and "));
         Ok(())
+    }
+
+    /// Returns the stages of the REST API and of the HTTP API, each after the id of its API.
+    fn stages_of_apis(&self) -> Result<[String; 2]> {
+        let find = |path: &str, list: &str, name: &str| -> Result<Value> {
+            let response = self.aws.api().rest_ok("apigateway", http::Method::GET, path, &[], &[])?;
+            let listing: Value = response.text().parse().map_err(|error| format!("{path}: {error}"))?;
+            let found = listing[list].as_array().into_iter().flatten().find(|api| api["name"] == name);
+            found.cloned().ok_or_else(|| format!("API Gateway has no API `{name}`"))
+        };
+
+        let rest_api = find("/restapis", "item", "Rest")?;
+        let http_api = find("/v2/apis", "items", "Http")?;
+        Ok([
+            format!("{}/prod", rest_api["id"].as_str().unwrap_or_default()),
+            format!("{}/$default", http_api["apiId"].as_str().unwrap_or_default()),
+        ])
     }
 
     fn deploy(&self, sample: Sample, assembly: &str, flags: &[&str]) -> Result<()> {
