@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use super::cloud::{Actor, Cloud, Operation, Refusal, text};
 use super::faults::{Failing, FaultTiming, MESSAGE};
 use super::services::denial;
-use super::types::{CHECK, FILTER, INVALID, NAMESPACE, ROLE, ROLE_POLICY, id_of, identifier_in, schema_of};
+use super::types::{
+    CHECK, FILTER, INVALID, NAMESPACE, ROLE, ROLE_POLICY, SUBSCRIPTION, id_of, identifier_in, schema_of,
+};
 
 pub struct Call<'c> {
     pub operation: Operation,
@@ -31,8 +33,12 @@ pub fn handle(cloud: &mut Cloud, actor: &Actor, call: &Call<'_>, failing: Option
         (code.to_owned(), MESSAGE.to_owned())
     });
 
-    // The response to a create echoes the name, also if it fails.
-    let namesake = cloud.namesake(type_name, document).map(|id| identifier_in(&id).to_owned());
+    // The response to a create echoes the name, also if it fails. SNS also returns the id of an existing subscription, whereas API
+    // Gateway refuses a second route without naming the first.
+    let namesake = cloud
+        .namesake(type_name, document)
+        .filter(|_| *type_name == SUBSCRIPTION)
+        .map(|id| identifier_in(&id).to_owned());
     let echo = schema::identifier(&schema_of(type_name), document).or(namesake);
     if timing == Some(FaultTiming::Early) {
         return Ended { identifier: echo, error: fault };
