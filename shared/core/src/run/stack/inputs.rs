@@ -60,11 +60,11 @@ impl StackInputs {
         })
     }
 
-    /// Gives the parameters their values. This collects the sources, and [`template::sections::bind`] chooses between them
+    /// Gives the parameters their values. This collects the sources, and [`template::bind`] chooses between them
     /// (requirement T15).
     ///
     /// # Errors
-    /// Returns the errors of [`template::sections::bind`].
+    /// Returns the errors of [`template::bind`].
     pub fn bind(&self, record: &Record) -> Result<BoundParameters> {
         let given = |values: &IndexMap<String, String>| {
             values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
@@ -114,7 +114,7 @@ impl BoundStack {
     /// Expands the loops of the template, and evaluates its conditions. `stack_id` is the `AWS::StackId`.
     ///
     /// # Errors
-    /// Returns the errors of [`Template::expand`] and [`template::sections::conditions`].
+    /// Returns the errors of [`Template::expand`] and [`template::conditions`].
     pub fn new(
         mut inputs: StackInputs,
         parameters: BoundParameters,
