@@ -9,13 +9,13 @@ use cdkd_core::assembly::description::AdoptedStack;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::imported::Imported;
+use cdkd_core::repair::repair_attributes;
+use cdkd_core::repair::rewritten_parameters::with_original_parameters;
 use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::plan::Paths;
 use cdkd_core::run::stack::redeploy::{check_is_deployed, check_is_expected};
-use cdkd_core::run::stack::{
-    DeployedTemplates, FoundRecords, Planned, UnplannedStack, note_deploy, rewritten_parameters,
-};
+use cdkd_core::run::stack::{DeployedTemplates, FoundRecords, Planned, UnplannedStack, note_deploy};
 use cdkd_core::run::steps::turn::AccountFacts;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::stack_id::placeholder_stack_id;
@@ -24,7 +24,7 @@ use cdkd_core::template::Lookups;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
-use crate::{masked, retained};
+use crate::{repair, retained};
 
 /// The hint that `check` passes when its own listing has shown that a stack has no journal.
 pub(crate) const NO_JOURNAL: u64 = 0;
@@ -71,7 +71,7 @@ pub(crate) async fn stack(
     check_is_deployed(&key, &inputs.config, revision.as_ref())?;
     check_is_expected(&key, &inputs.config, found.root.as_ref())?;
     let with_healed_parameters = match (&found.root, &revision) {
-        (Some(record), Some(revision)) => rewritten_parameters::heal(record, revision, &inputs)?,
+        (Some(record), Some(revision)) => with_original_parameters(record, revision, &inputs)?,
         _ => None,
     };
     let deployed = match revision {
@@ -113,9 +113,8 @@ pub(crate) async fn stack(
     let bound = invocation.lookups.bind(inputs, previous, &stack_id, lookups).await?;
 
     let mut stack = UnplannedStack::new(bound, found, deployed, account, &run.execution);
-    stack.has_healed_attributes =
-        Box::pin(masked::heal_attributes(invocation, &key.region, &mut stack.record)).await?;
-    stack.restore_responses();
+    let models = Box::pin(repair::models_of_masked(invocation, &key.region, &stack.record)).await?;
+    repair_attributes(&mut stack, &models);
 
     stack.begun_at = begun_at;
     stack.has_failed_deploy = has_failed_deploy;

@@ -22,7 +22,7 @@ use serde_json::{Map, Value};
 use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
-use crate::exposed::move_credentials;
+use crate::repair::repair_exposed_credentials;
 
 /// How many objects of one stack are read at the same time.
 const OBJECTS: usize = 16;
@@ -141,7 +141,9 @@ impl<'d> Documents<'d> {
         if let Owner::Stack(key) = &unit.owner
             && !(mentions.generated.is_empty() && mentions.secrets.is_empty())
         {
-            mentions.secrets.extend(move_credentials(self.invocation, self.run, key, &bodies).await?);
+            mentions
+                .secrets
+                .extend(repair_exposed_credentials(self.invocation, self.run, key, &bodies).await?);
         }
 
         Ok(Rc::new(ReadStack { bodies: RefCell::new(Some(bodies)), mentions, exists: true }))

@@ -11,12 +11,12 @@
 
 mod documents;
 mod examine;
-mod exposed;
 mod finish;
 mod knowledge;
 mod list;
 mod matches;
 mod remove;
+mod repair;
 mod unit;
 mod uploads;
 

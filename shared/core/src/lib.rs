@@ -32,6 +32,7 @@ pub mod provider;
 pub mod references;
 pub mod release;
 pub mod render;
+pub mod repair;
 pub mod resource_types;
 pub mod revision;
 pub mod run;

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::adoption::record::Adoption;
-use super::engine::{Engine, RecordedResource, finish, put};
+use super::engine::{Engine, finish};
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
@@ -17,6 +17,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
 use crate::protocol::call::{End, attributes, permission_interval};
+use crate::protocol::recorded::{RecordedResource, put};
 use crate::provider::{Fault, Subject, choose, schema_of};
 use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};

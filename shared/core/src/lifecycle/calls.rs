@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::engine::{Engine, Locked, RecordedResource, concerned, finish};
+use super::engine::{Engine, Locked, concerned, finish};
 use super::host::Pending;
 use crate::address::ResourceAddress;
 use crate::error::{DIAGNOSIS, Result};
@@ -13,6 +13,7 @@ use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
 use crate::protocol::journal::{Entry, Journal, Outcome};
 use crate::protocol::migration::provider_of_open_call;
+use crate::protocol::recorded::RecordedResource;
 use crate::protocol::stabilization::{Stabilization, stabilization_of};
 use crate::protocol::step::{Effect, Machine, Next, Reply, out_of_step};
 use crate::provider::{

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::apply::Deploy;
-use super::engine::{Engine, RecordedResource, finish, put};
+use super::engine::{Engine, finish};
 use super::target::Target;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
@@ -12,6 +12,7 @@ use crate::json;
 use crate::json::strings;
 use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{End, Request, failed_call};
+use crate::protocol::recorded::{RecordedResource, put};
 use crate::provider::ProviderKind;
 use crate::references::extract::digest;
 use crate::run::steps::apply::is_raised;

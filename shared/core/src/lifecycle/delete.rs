@@ -3,13 +3,14 @@
 
 use serde_json::Value;
 
-use super::engine::{Engine, RecordedResource, concerned, finish};
+use super::engine::{Engine, concerned, finish};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::protocol::call::{End, Request};
+use crate::protocol::recorded::RecordedResource;
 use crate::provider::{Fault, Subject, choose, custom, delete_options};
 use crate::run::documents::done::Work;
 use crate::run::steps::apply::is_raised;

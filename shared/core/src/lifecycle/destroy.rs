@@ -1,12 +1,13 @@
 //! Destroys a stack. What its policies retain leaves the record last, so that a deploy after a failed destroy goes on with these
 //! resources. It would otherwise create empty ones, or find their names taken.
 
-use super::engine::{Engine, RecordedResource};
+use super::engine::Engine;
 use super::phases::Worked;
 use super::rollback::orphaned;
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
 use crate::error::Result;
+use crate::protocol::recorded::RecordedResource;
 use crate::stack_plan::{self, Operation, Step};
 
 impl Engine<'_> {

@@ -17,11 +17,11 @@ use crate::error::{Error, Result};
 use crate::name::{PhysicalId, RecordKey};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
+use crate::protocol::recorded::{RecordedResource, all_recorded};
 use crate::provider::{self, Open, Routing};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::stack_plan::identity::{self, PhysicalResource, ResourceIdentity};
-use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, Record, ResourceState};
 use crate::timestamp::Timestamp;
 
@@ -66,58 +66,6 @@ pub struct Engine<'h> {
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
     /// The physical resources of other stacks, as far as they were needed.
     elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
-}
-
-/// A resource state of the record, or one that waits for its delete.
-#[derive(Clone, Debug)]
-pub(crate) struct RecordedResource {
-    pub address: ResourceAddress,
-    pub state: ResourceState,
-    pub is_pending: bool,
-}
-
-impl RecordedResource {
-    pub fn live(address: &ResourceAddress, state: &ResourceState) -> Self {
-        Self { address: address.to_owned(), state: state.clone(), is_pending: false }
-    }
-
-    pub fn pending(address: &ResourceAddress, state: &ResourceState) -> Self {
-        Self { is_pending: true, ..Self::live(address, state) }
-    }
-
-    pub fn is(&self, other: &Self) -> bool {
-        (&self.address, self.is_pending) == (&other.address, other.is_pending)
-            && self.state.is_same_resource(&other.state)
-    }
-
-    /// Returns the changes that put another version of the resource state in its place.
-    pub(crate) fn becomes(&self, state: ResourceState) -> Vec<Change> {
-        if self.is_pending {
-            [self.leaves(), vec![Change::Later(pending(&self.address, &state))]].concat()
-        } else {
-            vec![put(&self.address, state)]
-        }
-    }
-
-    /// Returns the changes that take the resource state off the record.
-    pub fn leaves(&self) -> Vec<Change> {
-        let address = self.address.clone();
-        vec![if self.is_pending {
-            Change::Forget(pending(&address, &self.state))
-        } else {
-            Change::Remove { address }
-        }]
-    }
-}
-
-pub(super) fn put(address: &ResourceAddress, state: ResourceState) -> Change {
-    Change::Put { address: address.to_owned(), state }
-}
-
-/// Returns the resource states of a record and its pending deletes.
-pub(super) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
-    let live = record.resource_states().map(|(id, state)| RecordedResource::live(id, state));
-    live.chain(record.pending_resources().map(|(id, state)| RecordedResource::pending(id, state))).collect()
 }
 
 /// Returns the physical resources that a resource state has, or is about to have.

@@ -1,24 +1,19 @@
 //! Finds out what [masked values](crate::stack_plan::changes::masked) stand for, so that they alone change nothing.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use super::apply::Deploy;
-use super::engine::{Engine, all_recorded, put};
+use super::engine::Engine;
 use super::target::Target;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
+use crate::protocol::recorded::{all_recorded, put};
 use crate::provider::{Address, Subject, choose};
 use crate::secrets::comparison::{Comparison, UndecidedValue};
-use crate::stack_plan::changes::masked::{
-    assume_same, name_values, readable_masked_attributes, undecided_pointers,
-};
-use crate::stack_plan::changes::snapshots;
-use crate::stack_plan::changes::snapshots::Capture;
-use crate::stack_plan::masked_responses::RestoredResponse;
+use crate::stack_plan::changes::masked::{assume_same, name_values, undecided_pointers};
+use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
-use crate::state::{Change, Record, ResourceState};
+use crate::state::{Change, ResourceState};
 
 impl Deploy<'_> {
     /// Gives the values on record the stored forms of the target, wherever both stand for the same value.
@@ -74,7 +69,7 @@ impl Deploy<'_> {
             state.respell(&target.node(), &same, &engine.settings.budget.nonce);
             let is_wanted = |address: &ResourceAddress| stack_plan::is_wanted_in(self.tree, address);
             engine.change(engine.put_with_snapshots(target.address, &state, &is_wanted)).await?;
-            engine.read_masked_attributes(target.address).await?;
+            engine.repair_attributes_from_aws(target.address).await?;
         }
 
         if step.operation == Operation::Replace {
@@ -89,29 +84,6 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Heals the attributes that earlier versions of cdkd have masked by chance, before any step uses one.
-    pub(super) async fn heal_attributes(&self, plan: &Plan) -> Result<()> {
-        let ids: Vec<ResourceAddress> = self.record().addresses().cloned().collect();
-        for id in ids {
-            self.read_masked_attributes(&id).await?;
-        }
-        for (id, response) in &plan.restored_responses {
-            self.restore_response(id, response).await?;
-        }
-        Ok(())
-    }
-
-    async fn restore_response(&self, address: &ResourceAddress, response: &RestoredResponse) -> Result<()> {
-        let Some(mut state) = self.resource(address) else { return Ok(()) };
-        let Some(restored) = response.attributes_of(&state) else { return Ok(()) };
-
-        if let Some(attributes) = self.host.conceal_attributes(&state, &restored).await? {
-            state.set_own_attributes(attributes);
-            self.change(vec![put(address, state)]).await?;
-        }
-        Ok(())
-    }
-
     /// Deletes the attribute store of a resource that is about to leave the record. A replacement has the same one, and then it stays.
     pub(super) async fn delete_attribute_store(&self, state: &ResourceState) -> Result<()> {
         let Some(store) = state.attribute_store() else { return Ok(()) };
@@ -122,27 +94,6 @@ impl Engine<'_> {
             return Ok(());
         }
         self.host.delete_attribute_store(store).await
-    }
-
-    async fn read_masked_attributes(&self, address: &ResourceAddress) -> Result<()> {
-        let names = self.record().view(address).map(readable_masked_attributes).unwrap_or_default();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let Some(mut state) = self.resource(address) else { return Ok(()) };
-        let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(()) };
-
-        let mut attributes = state.attributes();
-        for name in names {
-            if let Some(value) = live.get(&name) {
-                attributes.insert(name, value.clone());
-            }
-        }
-        if attributes == state.attributes() {
-            return Ok(());
-        }
-        state.set_attributes(attributes);
-        self.change(vec![put(address, state)]).await.map(drop)
     }
 
     /// Begins a rollback by putting the plain texts from before the run on record again, so that its calls send these. A reference
@@ -227,26 +178,6 @@ impl Engine<'_> {
         changes.extend(keep_snapshots_current(&before, &after, is_wanted));
         changes
     }
-}
-
-/// Returns the changes that keep snapshots current, where two records differ only in the stored forms of their sources.
-pub(super) fn keep_snapshots_current(
-    before: &Record,
-    after: &Record,
-    is_wanted: &dyn Fn(&ResourceAddress) -> bool,
-) -> Vec<Change> {
-    let outdated_before: BTreeSet<&ResourceAddress> = snapshots::outdated(before).collect();
-
-    let mut changes = Vec::new();
-    for id in snapshots::outdated(after).filter(|id| !outdated_before.contains(id)) {
-        let Some(mut snapshot) = after.resource(id) else { continue };
-        let needs = snapshot.dependency_list();
-        if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
-            capture.note(&mut snapshot, after, is_wanted);
-            changes.push(put(id, snapshot));
-        }
-    }
-    changes
 }
 
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {

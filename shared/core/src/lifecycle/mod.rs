@@ -16,7 +16,8 @@
 //! | using a retained resource again | `reuse` | `stack_plan::rollback::resources`, `stack_plan::rollback::retained` |
 //! | resources that stay in an adopted stack | `remains` | `references::unadopted` |
 //! | masked values | `masked` | `stack_plan::changes::masked`, `secrets::comparison` |
-//! | secret attributes of custom resources | `exposed`, `last_check` | `provider::custom_attributes`, `secrets::attribute_store` |
+//! | secret attributes of custom resources | `last_check` | `provider::custom_attributes`, `secrets::attribute_store` |
+//! | records that version 0.1.0 has damaged | `repair` | [`crate::repair`] |
 
 mod adoption;
 mod apply;
@@ -27,12 +28,12 @@ mod delete;
 mod denials;
 mod destroy;
 mod engine;
-mod exposed;
 mod host;
 mod last_check;
 mod masked;
 mod phases;
 mod recovery;
+mod repair;
 mod rollback;
 mod special_types;
 mod step_log;
@@ -43,7 +44,6 @@ mod update;
 
 pub use adoption::record::Adoption;
 pub use engine::{Engine, Settings};
-pub use exposed::{uses_of_exposed, with_concealed_attributes};
 pub use host::{Host, Pending, Reach};
 pub use phases::{DeployOptions, Worked};
 pub use recovery::open_calls::needs_recovery;

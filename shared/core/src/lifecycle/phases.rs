@@ -281,7 +281,7 @@ impl Engine<'_> {
         if self.wait_for_imports(&plan.imports).await? == End::Unfinished {
             return Ok(End::Unfinished);
         }
-        Box::pin(self.heal_attributes(plan)).await?;
+        Box::pin(self.repair_masked_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
 
         // Later stacks that start early are offered the values of this one as its resources come into being.

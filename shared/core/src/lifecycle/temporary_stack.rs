@@ -2,11 +2,12 @@
 
 use serde_json::Value;
 
-use super::engine::{Engine, put};
+use super::engine::Engine;
 use super::target::Target;
 use crate::error::{Error, Result};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::journal::Outcome;
+use crate::protocol::recorded::put;
 use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
 use crate::provider::{Intent, ProviderKind};
 use crate::schema;

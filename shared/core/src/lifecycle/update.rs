@@ -5,12 +5,13 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::create::superseded;
-use super::engine::{Engine, finish, put};
+use super::engine::{Engine, finish};
 use super::rollback::found_values::restore_found_values;
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
 use crate::error::{Error, Result};
 use crate::protocol::call::{End, Request};
+use crate::protocol::recorded::put;
 use crate::provider::{ProviderKind, custom};
 use crate::resource_types::{IntermediateState, facts};
 use crate::safeguard::Safeguard;

@@ -13,6 +13,7 @@ pub mod handshake;
 pub mod journal;
 pub mod lock;
 pub(crate) mod migration;
+pub(crate) mod recorded;
 pub mod stabilization;
 pub mod stack_events;
 

@@ -205,3 +205,21 @@ impl ResourceState {
         self.own().public_attributes.items().any(|name| name == attribute)
     }
 }
+
+/// Returns the keys in the attributes that have a value which is hidden only on suspicion.
+pub(crate) fn hidden_keys(state: &ResourceState) -> Vec<String> {
+    let mut keys = Vec::new();
+    let mut to_visit =
+        Vec::from_iter(state.stored_attributes().filter(|_| schema::is_custom(state.type_name())));
+    while let Some(value) = to_visit.pop() {
+        to_visit.extend(value.as_array().into_iter().flatten());
+        for (key, member) in value.as_object().into_iter().flatten() {
+            to_visit.push(member);
+            let text = attribute_store::pieces(key);
+            if text.secrets().next().is_some() && text.secrets().all(is_kept_on_suspicion) {
+                keys.push(key.clone());
+            }
+        }
+    }
+    keys
+}

@@ -468,6 +468,19 @@ fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
     None
 }
 
+/// Returns the values of the properties that name a resource.
+pub(crate) fn names_in(type_name: &str, properties: &Value) -> Value {
+    let schema = lookup(type_name).unwrap_or_default();
+    let own_name = schema.name.iter().map(|naming| naming.property.as_str());
+    schema
+        .primary_identifier
+        .iter()
+        .map(PropertyPath::top)
+        .chain(own_name)
+        .map(|name| properties[name].clone())
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -13,13 +13,13 @@ mod iam_propagation;
 pub mod identity;
 pub mod import_template;
 pub mod live;
-pub(crate) mod masked_responses;
 mod nested;
 mod order;
 pub mod ownership;
 pub(crate) mod permission_changes;
 mod providers;
 pub mod removal;
+pub(crate) mod restored_response;
 pub mod rollback;
 #[cfg(test)]
 mod tests;
@@ -239,7 +239,7 @@ pub struct Plan {
     pub untraced: Vec<UntracedValue>,
     /// Where the values on record seem to come from, if the record does not say.
     pub inferred: Provenances,
-    pub restored_responses: masked_responses::RestoredResponses,
+    pub restored_responses: restored_response::RestoredResponses,
     /// The resources that were moved here, by this run or by one that has not succeeded.
     pub moved_resources: Vec<ResourceAddress>,
     /// What happens to the proxy stack, if the stack has one or gets one.

@@ -5,11 +5,13 @@ use serde_json::{Map, Value, json};
 use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, put};
+use crate::lifecycle::engine::Engine;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
 use crate::name::PhysicalId;
 use crate::protocol::call::attributes;
+use crate::protocol::recorded::put;
+use crate::provider::custom_attributes::hidden_keys;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::is_unadoptable;
 use crate::references::unadopted::Address;
@@ -19,7 +21,7 @@ use crate::resource_types::{CFN_JSON, facts};
 use crate::run::adoption::survey::{ProbedAttributes, ProbedResource, warning_of_missing};
 use crate::run::documents::done::Work;
 use crate::schema;
-use crate::secrets::attribute_store::is_kept;
+use crate::secrets::attribute_store::{is_kept, pieces};
 use crate::secrets::chance::KnownTexts;
 use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::identity::physical_resources;
@@ -284,6 +286,19 @@ impl Engine<'_> {
                 parsed.unwrap_or_else(|| json!(MASK)),
             )]));
             self.reveal_keys(state).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the keys in the attributes their real texts. AWS shows a key to everybody.
+    pub(in crate::lifecycle) async fn reveal_keys(&self, state: &mut ResourceState) -> Result<()> {
+        for key in hidden_keys(state) {
+            let text = pieces(&key);
+            let revealed = self.read_new_secret(|| self.host.reveal(&text)).await?;
+            let [key, revealed] = [key, revealed].map(|text| format!("{}:", Value::from(text)));
+
+            let attributes = Value::from(state.attributes()).to_string().replace(&key, &revealed);
+            state.set_attributes(serde_json::from_str(&attributes).unwrap_or_else(|_| state.attributes()));
         }
         Ok(())
     }

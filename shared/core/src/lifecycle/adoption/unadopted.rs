@@ -2,8 +2,9 @@
 //!
 //! Somebody may have deleted that stack, which retains its resources. CloudFormation also gives up a resource that it fails to delete.
 
-use crate::lifecycle::engine::{Engine, finish, put};
+use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::Target;
+use crate::protocol::recorded::put;
 
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};

@@ -4,13 +4,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::lifecycle::apply::Deploy;
 use crate::preview::unknowns;
-use crate::schema::{self, PropertyPath};
+use crate::schema::{self, names_in};
 use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::stack_plan::{Operation, Step};
 use crate::state::ResourceState;
@@ -80,19 +78,6 @@ impl Deploy<'_> {
         };
         listener.names.take().into_iter().map(describe).collect()
     }
-}
-
-/// Returns the values of the properties that name a resource.
-pub(crate) fn names_in(type_name: &str, properties: &Value) -> Value {
-    let schema = schema::lookup(type_name).unwrap_or_default();
-    let own_name = schema.name.iter().map(|naming| naming.property.as_str());
-    schema
-        .primary_identifier
-        .iter()
-        .map(PropertyPath::top)
-        .chain(own_name)
-        .map(|name| properties[name].clone())
-        .collect()
 }
 
 /// Returns the attributes that a rollback has to get again. It has no template.

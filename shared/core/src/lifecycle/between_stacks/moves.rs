@@ -2,9 +2,10 @@
 
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, RecordedResource};
+use crate::lifecycle::engine::Engine;
 use crate::lifecycle::steps::StepEnd;
 use crate::name::{RecordKey, StackName};
+use crate::protocol::recorded::RecordedResource;
 use crate::resource_types::facts;
 use crate::run::documents::done::Work;
 use crate::run::moves::old_id_in_use;

@@ -3,9 +3,10 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, RecordedResource, concerned};
+use crate::lifecycle::engine::{Engine, concerned};
 use crate::lifecycle::steps::StepEnd;
 use crate::next_command::NextCommand;
+use crate::protocol::recorded::RecordedResource;
 use crate::provider::{Subject, choose};
 use crate::resource_types::is_stateless;
 use crate::schema::is_custom;

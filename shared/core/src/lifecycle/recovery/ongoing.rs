@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, finish, put};
+use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
 use crate::protocol::journal::Outcome;
+use crate::protocol::recorded::put;
 use crate::protocol::stabilization::Stabilization;
 use crate::provider::{CANCELLED, Intent, Progress, ProviderKind, Status};
 use crate::schema;

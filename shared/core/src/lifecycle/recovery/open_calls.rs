@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, RecordedResource, all_recorded, finish, put};
+use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::host::Reach;
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::steps::StepEnd;
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, Outcome};
+use crate::protocol::recorded::{RecordedResource, all_recorded, put};
 use crate::protocol::stabilization::Stabilization;
 use crate::provider::{Intent, ProviderKind, Subject, choose};
 use crate::references::unadopted::Address;
+use crate::repair::exposed_credentials;
 use crate::run::documents::done::{PlannedStep, Work};
 use crate::run::steps::apply::{OtherSteps, is_raised};
 use crate::schema;
@@ -30,7 +32,7 @@ use crate::value::Node;
 
 /// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
-    !unconfirmed(record).is_empty() || !crate::lifecycle::exposed::to_correct(record).is_empty()
+    !unconfirmed(record).is_empty() || !exposed_credentials::resources_to_repair(record).is_empty()
 }
 
 /// Returns the resources of which the record may not tell the truth, so that AWS has to be asked.
@@ -61,7 +63,7 @@ impl Engine<'_> {
         };
         self.log.plan(calls.iter().map(|intent| (intent.address.clone(), planned(intent))));
 
-        Box::pin(self.correct_attributes()).await?;
+        Box::pin(self.repair_exposed_credentials()).await?;
         for intent in &calls {
             self.drop_if_taken(intent).await?;
         }

@@ -7,8 +7,9 @@
 use serde_json::{Map, Value, json};
 
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, put};
+use crate::lifecycle::engine::Engine;
 use crate::lifecycle::target::Target;
+use crate::protocol::recorded::put;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, Reset, TypeSchema};
 use crate::services::{EGRESS, is_default_rule};

@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) use self::clean_up::orphaned;
-use super::engine::{Engine, RecordedResource, all_recorded, finish};
+use super::engine::{Engine, finish};
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::protocol::call::End;
+use crate::protocol::recorded::{RecordedResource, all_recorded};
 use crate::run::steps::apply::{OtherSteps, is_raised};
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Step};

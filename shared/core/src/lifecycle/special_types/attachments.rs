@@ -7,10 +7,11 @@
 use serde_json::{Value, json};
 
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, RecordedResource, finish, put};
+use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::{Target, with_placeholders};
 use crate::name::PhysicalId;
 use crate::protocol::call::{End, Request, attributes_of_identifier};
+use crate::protocol::recorded::{RecordedResource, put};
 use crate::provider::{Fault, ProviderKind};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;

@@ -3,8 +3,9 @@
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, RecordedResource};
+use crate::lifecycle::engine::Engine;
 use crate::lifecycle::host::Reach;
+use crate::protocol::recorded::RecordedResource;
 use crate::resource_types::OnDelete;
 use crate::stack_plan::ownership::Ownership;
 use crate::stack_plan::removal::companions::{deleted_target, on_delete, works_on};

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::lifecycle::engine::{Engine, RecordedResource};
+use crate::lifecycle::engine::Engine;
+use crate::protocol::recorded::RecordedResource;
 use crate::resource_types::{Grant, facts};
 use crate::services::{EGRESS, is_same_rule};
 use crate::state::ResourceState;

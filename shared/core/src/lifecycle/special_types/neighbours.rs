@@ -2,9 +2,10 @@
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, finish, put};
+use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
+use crate::protocol::recorded::put;
 use crate::resource_types::{companion, facts};
 use crate::state::ResourceState;
 

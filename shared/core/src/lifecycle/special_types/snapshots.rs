@@ -4,11 +4,12 @@
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::lifecycle::apply::Deploy;
-use crate::lifecycle::engine::{Engine, put};
+use crate::lifecycle::engine::Engine;
 use crate::lifecycle::phases::{DeployOptions, Worked};
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
+use crate::protocol::recorded::put;
 use crate::provider::Fault;
 use crate::resource_types::snapshot;
 use crate::run::documents::done::Work;

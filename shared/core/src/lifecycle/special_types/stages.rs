@@ -7,10 +7,11 @@ use serde_json::{Map, Value, json};
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, RecordedResource, all_recorded, finish};
+use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::host::Reach;
 use crate::name::{PhysicalId, RecordKey};
 use crate::protocol::call::{End, Request};
+use crate::protocol::recorded::{RecordedResource, all_recorded};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;

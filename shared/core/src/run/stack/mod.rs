@@ -9,7 +9,6 @@ mod planned;
 mod planning;
 pub mod redeploy;
 pub mod references;
-pub mod rewritten_parameters;
 pub mod role;
 mod unknown_values;
 
@@ -36,7 +35,7 @@ use crate::run::StackReason;
 use crate::run::guards::saved_plan;
 use crate::run::stack::references::retired_exports::without;
 use crate::stack_plan;
-use crate::stack_plan::masked_responses::{self, RestoredResponses};
+use crate::stack_plan::restored_response::RestoredResponses;
 use crate::state::tree::NESTED;
 use crate::state::{ProxySettings, Record};
 use crate::template::{self, Reads, StackTree, Template, ValueSources};
@@ -317,24 +316,6 @@ impl UnplannedStack {
         planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
             && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
             && planned.deleted.is_empty()
-    }
-
-    /// Restores the responses that a scrub has masked. Those without a secret go into `record`, and the apply does the rest.
-    pub fn restore_responses(&mut self) {
-        let ids: Vec<ResourceAddress> = self.record.addresses().cloned().collect();
-
-        for id in ids {
-            let template = self.deployed.templates.get(&id.stack());
-            let Some((response, healed)) = masked_responses::restore(&id, &self.record, template) else {
-                continue;
-            };
-
-            if let Some(state) = healed {
-                self.record.put_resource(&id, state);
-                self.has_healed_attributes = true;
-            }
-            self.restored_responses.insert(id, response);
-        }
     }
 }
 

@@ -5,13 +5,8 @@
 use serde_json::Value;
 
 use crate::json;
-use crate::name::{Account, Region};
-use crate::provider::{Subject, choose};
-use crate::schema;
 use crate::secrets::attribute_store;
-use crate::secrets::chance::is_arn;
 use crate::secrets::pattern::Pattern;
-use crate::state::ResourceState;
 use crate::value::MASK;
 
 /// Returns the JSON pointers of the texts whose stored forms differ, although they may stand for the same value.
@@ -79,43 +74,6 @@ pub(crate) fn name_values(pointers: &[String]) -> String {
 /// Whether a text has a mask of cdkd. Where AWS hides a value itself, it writes more asterisks.
 pub(crate) fn has_mask(text: &str) -> bool {
     text.contains(MASK) && !text.contains("****")
-}
-
-/// Returns the masked attributes that AWS can tell again. Earlier versions of cdkd have masked whatever matched any secret of the stack.
-pub fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
-    let type_name = state.type_name();
-    let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
-
-    let mut names = Vec::new();
-    for (name, value) in state.stored_attributes().and_then(Value::as_object).into_iter().flatten() {
-        if json::strings(value).any(has_mask)
-            && !schema::minted_secrets(type_name).contains(&name.as_str())
-            && can_be_read()
-        {
-            names.push(name.clone());
-        }
-    }
-    names
-}
-
-/// Gives a resource state those of its masked attributes back that cannot have a secret. This needs no plaintexts, so a plan can do it.
-pub fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
-    let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
-    let without_place = |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);
-
-    let mut attributes = state.attributes();
-    for name in readable_masked_attributes(state) {
-        let (Some(masked), Some(value)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
-        let is_visible = |text: &str| {
-            is_arn(text)
-                || state.id().contains(text)
-                || json::strings(masked).any(|known| without_place(known) == without_place(text))
-        };
-        if !has_secrets || !value.is_number() && json::strings(value).all(is_visible) {
-            masked.clone_from(value);
-        }
-    }
-    state.set_attributes(attributes);
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! resources, its sources. It has nothing to do with the snapshot of a database. Its state has a digest of the sources at the time
 //! of its creation, and it is outdated once they have another digest.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::address::ResourceAddress;
@@ -14,7 +16,7 @@ use crate::resource_types::{Snapshot, snapshot};
 use crate::schema::ValueType;
 use crate::stack_plan::identity::names;
 use crate::stack_plan::{Operation, Step};
-use crate::state::{Record, ResourceState};
+use crate::state::{Change, Record, ResourceState};
 
 /// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
 const WITH_LEFTOVERS: &str = "withLeftovers";
@@ -384,4 +386,24 @@ impl<'c> Capture<'c> {
         let after = self.captured(step.desired.clone());
         !ValueType::for_resource(&step.type_name).is_same(&before, &after)
     }
+}
+
+/// Returns the changes that keep snapshots current, where two records differ only in the stored forms of their sources.
+pub(crate) fn keep_snapshots_current(
+    before: &Record,
+    after: &Record,
+    is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+) -> Vec<Change> {
+    let outdated_before: BTreeSet<&ResourceAddress> = outdated(before).collect();
+
+    let mut changes = Vec::new();
+    for id in outdated(after).filter(|id| !outdated_before.contains(id)) {
+        let Some(mut snapshot) = after.resource(id) else { continue };
+        let needs = snapshot.dependency_list();
+        if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
+            capture.note(&mut snapshot, after, is_wanted);
+            changes.push(Change::Put { address: id.clone(), state: snapshot });
+        }
+    }
+    changes
 }

@@ -1,23 +1,27 @@
-//! Heals the previous values of parameters that a scrub of an earlier version of cdkd has rewritten to references.
+//! Repairs the previous values of parameters that a scrub has rewritten to references.
 //!
 //! A condition compares the reference and not its value, so such a parameter could delete resources.
 
 use serde_json::Value;
 
-use super::StackInputs;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::revision::Revision;
+use crate::run::stack::StackInputs;
 use crate::secrets::pattern::Pattern;
 use crate::stack_plan::changes::masked::undecided_pointers;
 use crate::state::Record;
 use crate::template::parse_document;
 
-/// Returns the record with the original values of its parameters, or `None` if there is nothing to heal.
+/// Returns the record with the original values of its parameters, or `None` if there is nothing to repair.
 ///
 /// # Errors
 /// Returns `InvalidParameter` if a condition may depend on a value that nothing tells.
-pub fn heal(record: &Record, deployed: &Revision, inputs: &StackInputs) -> Result<Option<Record>> {
+pub fn with_original_parameters(
+    record: &Record,
+    deployed: &Revision,
+    inputs: &StackInputs,
+) -> Result<Option<Record>> {
     let given = &inputs.config.parameters;
     let Some(mut deploy) = record.deploy() else { return Ok(None) };
     if given.ignores_previous || given.restored.is_some() || !deploy.parameters.values().any(has_gaps) {

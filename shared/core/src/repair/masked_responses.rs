@@ -1,54 +1,48 @@
 //! Restores the attributes of handlers that an earlier scrub has masked by chance. Nobody can ask a handler again, but the
 //! properties and outputs that use an attribute still have its value, or a reference in the place of a part.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::changes::masked::has_mask;
 use crate::address::ResourceAddress;
 use crate::json;
 use crate::provider::{Subject, choose};
+use crate::run::stack::UnplannedStack;
 use crate::secrets::attribute_store::named_in;
 use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
+use crate::stack_plan::changes::masked::has_mask;
+use crate::stack_plan::restored_response::RestoredResponse;
 use crate::state::{Record, ResourceState};
 use crate::template::Template;
 use crate::value::Node;
 
-/// The restored responses of a stack, by the ids of their resources.
-pub type RestoredResponses = BTreeMap<ResourceAddress, RestoredResponse>;
+/// Restores the responses of a stack. Those without a secret go into the record in memory, and the apply does the rest.
+pub(super) fn restore_all(stack: &mut UnplannedStack) {
+    let addresses: Vec<ResourceAddress> = stack.record.addresses().cloned().collect();
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoredResponse {
-    /// The client token of the call that the attributes come from.
-    answered: Option<String>,
-    /// The attributes, as [`Node::to_document`] writes them.
-    attributes: Value,
-}
+    for address in addresses {
+        let template = stack.deployed.templates.get(&address.stack());
+        let Some((response, healed)) = restore(&address, &stack.record, template) else { continue };
 
-impl RestoredResponse {
-    /// Returns the attributes, unless the handler has given another response since.
-    pub fn attributes_of(&self, state: &ResourceState) -> Option<Node> {
-        Node::from_document(&self.attributes)
-            .ok()
-            .filter(|_| state.own().answered.get() == self.answered.as_ref())
+        if let Some(state) = healed {
+            stack.record.put_resource(&address, state);
+            stack.has_healed_attributes = true;
+        }
+        stack.restored_responses.insert(address, response);
     }
 }
 
 /// Finds out what the masks in the response of a resource stand for. If that has no secret, the healed state is returned too.
-pub fn restore(
+fn restore(
     address: &ResourceAddress,
     record: &Record,
     template: Option<&Template>,
 ) -> Option<(RestoredResponse, Option<ResourceState>)> {
     let restored = restored_attributes(address, record, template)?;
     let mut state = record.resource(address)?;
-    let response = RestoredResponse {
-        answered: state.own().answered.get().cloned(),
-        attributes: restored.to_document(),
-    };
+    let response = RestoredResponse::new(&state, &restored);
 
     if restored.secrets().is_empty()
         && let Value::Object(attributes) = restored.into_preview()

@@ -1,23 +1,19 @@
-//! Corrects the attributes of custom resources that earlier versions of cdkd have recorded: credentials in plain text, and references
-//! in the keys of objects, where nothing resolves them.
+//! Repairs the attributes of custom resources that have credentials in plain text, or references in the keys of objects, where
+//! nothing resolves them.
 
 use serde_json::{Map, Value};
 
-use super::adoption::used_attributes::names_in;
-use super::engine::{Engine, all_recorded, put};
-use super::masked::keep_snapshots_current;
 use crate::address::ResourceAddress;
-use crate::error::Result;
 use crate::json::{edit_strings, strings};
-use crate::provider::custom_attributes::{edit_texts, replace_credential};
-use crate::schema;
-use crate::secrets::attribute_store::{is_kept_on_suspicion, pieces};
+use crate::protocol::recorded::{all_recorded, put};
+use crate::provider::custom_attributes::{edit_texts, hidden_keys, replace_credential};
+use crate::schema::{self, names_in};
 use crate::secrets::used_attribute::{UsedAttribute, Visibility};
+use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::state::{Change, Record, ResourceState};
-use crate::value::Node;
 
-/// Returns the custom resources whose attributes have to be corrected.
-pub(super) fn to_correct(record: &Record) -> Vec<ResourceAddress> {
+/// Returns the custom resources whose attributes have to be repaired.
+pub(crate) fn resources_to_repair(record: &Record) -> Vec<ResourceAddress> {
     let needs_it =
         |state: &ResourceState| !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty();
     record
@@ -25,58 +21,6 @@ pub(super) fn to_correct(record: &Record) -> Vec<ResourceAddress> {
         .filter(|(_, state)| needs_it(state))
         .map(|(address, _)| address.clone())
         .collect()
-}
-
-/// Returns the keys in the attributes that have a value which is hidden only on suspicion.
-fn hidden_keys(state: &ResourceState) -> Vec<String> {
-    let mut keys = Vec::new();
-    let mut to_visit =
-        Vec::from_iter(state.stored_attributes().filter(|_| schema::is_custom(state.type_name())));
-    while let Some(value) = to_visit.pop() {
-        to_visit.extend(value.as_array().into_iter().flatten());
-        for (key, member) in value.as_object().into_iter().flatten() {
-            to_visit.push(member);
-            let text = pieces(key);
-            if text.secrets().next().is_some() && text.secrets().all(is_kept_on_suspicion) {
-                keys.push(key.clone());
-            }
-        }
-    }
-    keys
-}
-
-impl Engine<'_> {
-    pub(super) async fn correct_attributes(&self) -> Result<()> {
-        let addresses = to_correct(&self.record());
-        for address in addresses {
-            let Some(mut state) = self.resource(&address) else { continue };
-
-            self.reveal_keys(&mut state).await?;
-
-            let recorded = Node::literal(&state.attributes().into());
-            let concealed = self.host.conceal_attributes(&state, &recorded).await?;
-            let changes = with_concealed_attributes(
-                &self.record(),
-                &address,
-                concealed.unwrap_or_else(|| state.attributes()),
-            );
-            self.change(changes).await?;
-        }
-        Ok(())
-    }
-
-    /// Gives the keys in the attributes their real texts. AWS shows a key to everybody.
-    pub(super) async fn reveal_keys(&self, state: &mut ResourceState) -> Result<()> {
-        for key in hidden_keys(state) {
-            let text = pieces(&key);
-            let revealed = self.read_new_secret(|| self.host.reveal(&text)).await?;
-            let [key, revealed] = [key, revealed].map(|text| format!("{}:", Value::from(text)));
-
-            let attributes = Value::from(state.attributes()).to_string().replace(&key, &revealed);
-            state.set_attributes(serde_json::from_str(&attributes).unwrap_or_else(|_| state.attributes()));
-        }
-        Ok(())
-    }
 }
 
 /// Says how templates use the credentials that a resource has in plain text, as far as the record shows that.

@@ -1,5 +1,5 @@
-//! Moves credentials that an earlier version of cdkd has recorded as attributes of custom resources to their attribute stores. The record
-//! has the only copy, so they cannot just be removed. Afterwards they are secrets like others, and the search finds their other places.
+//! Moves [exposed credentials](cdkd_core::repair::exposed_credentials) to the attribute stores of their custom resources. The record has
+//! the only copy, so they cannot just be removed. Afterwards they are secrets like others, and the search finds their other places.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::secrets::SecretReader;
@@ -7,9 +7,9 @@ use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::secrets::secrets_of;
-use cdkd_core::lifecycle::{uses_of_exposed, with_concealed_attributes};
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::custom_attributes::Response;
+use cdkd_core::repair::exposed_credentials::{uses_of_exposed, with_concealed_attributes};
 use cdkd_core::run::Run;
 use cdkd_core::schema::is_custom;
 use cdkd_core::scrub::evidence::declared_outputs;
@@ -24,7 +24,7 @@ use cdkd_core::value::Secret;
 use crate::documents::Body;
 
 /// Returns the references to what it has moved. `bodies` are the documents of the stack.
-pub(crate) async fn move_credentials(
+pub(crate) async fn repair_exposed_credentials(
     invocation: &Invocation,
     run: &Run,
     key: &RecordKey,
