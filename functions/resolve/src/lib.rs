@@ -13,36 +13,30 @@
 //!
 //! `provision` reads the plan from `plan.json` in the runs bucket. It is in stored form, so it contains no
 //! secret.
+//!
+//! Each of the `actions` reads, decides and writes. Only `read` and `write` have the invocation, and the decisions are plain functions
+//! of the core. Where a read depends on a decision, `rounds` lets the two take turns.
 
-mod adoption;
-mod check;
-mod dry_run;
-mod early;
-mod existing;
-mod hotfixes;
-mod intent;
-mod lost_sources;
-mod moves;
-mod outdated;
-mod plans;
-mod predictions;
-mod prepare;
+mod actions;
 mod read;
-mod repair;
-mod retained;
-mod retire;
-mod survey;
-mod turn;
+mod rounds;
+mod write;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::large_runs::with_wave_queue;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
-use cdkd_core::Result;
 use cdkd_core::run::documents::result::ExecutionOutput;
+use cdkd_core::run::guards::saved_plan::changed_stack;
+use cdkd_core::run::steps::resolve::outdated::with_last_run;
 use cdkd_core::run::{Run, RunOperation, StackRef};
+use cdkd_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::actions::{adoption, check, dry_run, early, prepare, turn};
+use crate::read::Reader;
+use crate::write::Writer;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
 const AT_ONCE: usize = 40;
@@ -99,9 +93,18 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     .await;
 
     match response {
-        // An outdated plan is easier to understand with the run that has come in between.
-        Err(error) => Err(Box::pin(outdated::with_last_run(&invocation, error)).await),
+        Err(error) => Err(Box::pin(explain_outdated(&Reader::new(invocation), error)).await),
         response => response,
+    }
+}
+
+/// An outdated plan is easier to understand with the run that has come in between. Any other error stays as it is.
+async fn explain_outdated(reader: &Reader, error: Error) -> Error {
+    let Some(stack) = changed_stack(&error) else { return error };
+
+    match reader.last_run(&stack).await {
+        Some((last, stored)) => with_last_run(error, &stack, last, stored),
+        None => error,
     }
 }
 
@@ -113,62 +116,69 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         )
     })?;
 
+    let reader = Reader::new(invocation.clone());
+    let writer = Writer::new(invocation);
+
     match payload {
         Payload::AllStacks { action, run, stacks, early } => {
-            plan_all_stacks(&invocation, action, &run, &stacks, early).await
+            plan_all_stacks(&reader, &writer, action, &run, &stacks, early).await
         }
-        Payload::OneStack { action, run, stack } => plan_one_stack(&invocation, action, &run, stack).await,
-        Payload::DryRun { run, stacks } => plan_dry_run(&invocation, &run, &stacks).await,
+        Payload::OneStack { action, run, stack } => {
+            plan_one_stack(&reader, &writer, action, &run, stack).await
+        }
+        Payload::DryRun { run, stacks } => plan_dry_run(&reader, &writer, &run, &stacks).await,
     }
 }
 
 /// Carries out one of the actions that come before the turn of any stack.
 async fn plan_all_stacks(
-    invocation: &Invocation,
+    reader: &Reader,
+    writer: &Writer,
     action: Action,
     run: &Run,
     stacks: &[StackRef],
     may_start_early: bool,
 ) -> Result<Value> {
     match action {
-        Action::Check => respond(&check::check(invocation, run, stacks).await?),
-        Action::Survey => respond(&Box::pin(adoption::survey(invocation, run, stacks)).await?),
-        Action::Adopt => respond(&Box::pin(adoption::judge(invocation, run, stacks)).await?),
+        Action::Check => respond(&check::check(reader, writer, run, stacks).await),
+        Action::Survey => respond(&Box::pin(adoption::survey(reader, writer, run, stacks)).await?),
+        Action::Adopt => respond(&Box::pin(adoption::judge(reader, run, stacks)).await?),
         Action::Prepare if run.operation == RunOperation::Destroy => {
-            respond(&Box::pin(prepare::destroy(invocation, run, stacks)).await?)
+            respond(&Box::pin(prepare::destroy(reader, writer, run, stacks)).await?)
         }
         Action::Prepare => {
-            respond(&Box::pin(prepare::deploy(invocation, run, stacks, may_start_early)).await?)
+            respond(&Box::pin(prepare::deploy(reader, writer, run, stacks, may_start_early)).await?)
         }
     }
 }
 
 /// Plans a stack in its turn, or with the action `early` before that.
 async fn plan_one_stack(
-    invocation: &Invocation,
+    reader: &Reader,
+    writer: &Writer,
     action: Option<StackAction>,
     run: &Run,
     stack: StackRef,
 ) -> Result<Value> {
     match action {
-        Some(StackAction::Early) => respond(&Box::pin(early::plan_round(invocation, run, stack)).await?),
+        Some(StackAction::Early) => respond(&Box::pin(early::plan_round(reader, writer, run, stack)).await?),
         None if run.operation == RunOperation::Destroy => {
-            respond(&Box::pin(turn::destroy(invocation, run, &stack)).await?)
+            respond(&Box::pin(turn::destroy(reader, writer, run, &stack)).await?)
         }
-        None => respond(&Box::pin(turn::deploy(invocation, run, &stack)).await?),
+        None => respond(&Box::pin(turn::deploy(reader, writer, run, &stack)).await?),
     }
 }
 
-async fn plan_dry_run(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Value> {
+async fn plan_dry_run(reader: &Reader, writer: &Writer, run: &Run, stacks: &[StackRef]) -> Result<Value> {
     if run.operation == RunOperation::Destroy {
-        let response = Box::pin(dry_run::destroy(invocation, run)).await?;
+        let response = Box::pin(dry_run::destroy(reader, writer, run)).await?;
         return respond(&DryRunResponse { response });
     }
 
-    match Box::pin(dry_run::deploy(invocation, run, stacks)).await {
+    match Box::pin(dry_run::deploy(reader, writer, run, stacks)).await {
         Ok(response) => respond(&DryRunResponse { response }),
         // The error gets the construct path of its resource.
-        Err(error) => Err(invocation.runs.documents(run).locate(error).await),
+        Err(error) => Err(reader.locate(run, error).await),
     }
 }
 

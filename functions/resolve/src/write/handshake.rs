@@ -11,13 +11,13 @@ use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
-use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
+use cdkd_core::protocol::handshake::{ExportLoss, Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::begun::Begun;
-use cdkd_core::run::documents::config::StackConfig;
+use cdkd_core::run::documents::config::{DestroyTask, StackConfig};
 use cdkd_core::run::stack::Planned;
 use cdkd_core::run::stack::references::intent::{
     begin_nested, destroy_intent, remove_empty_nested, roll_back, withdraw_all,
@@ -29,6 +29,9 @@ use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use tokio::sync::Mutex;
 
+use super::Writer;
+use crate::each;
+
 /// What a deploy is about to do with a stack.
 #[derive(Clone, Copy)]
 pub(crate) struct DeployIntent<'a> {
@@ -36,34 +39,65 @@ pub(crate) struct DeployIntent<'a> {
     pub config: &'a StackConfig,
 }
 
-/// Writes the intent of a deploy, looks at other stacks, and rolls the intent back if they forbid it.
-/// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.
-pub(crate) async fn run_handshake(
-    invocation: &Invocation,
-    run: &Run,
-    stack: &StackRef,
-    deploy: DeployIntent<'_>,
-    inside: Vec<RecordKey>,
-    dropped: DroppedExports,
-    staged: &PlannedStacks,
-) -> Result<(HandshakeResult, StackRef)> {
-    let mut intent = deploy.planned.intent();
-    // The records of these producers do not have the new values yet, and this run holds their locks.
-    intent.sources.retain(|source| !staged.has(&source.key));
-    let result = Session::work_on(invocation, run, stack, async |session| {
-        let participant = Participant::open(session, stack, Some(deploy)).await?;
-        let effects = HandshakeEffects::new(invocation, vec![participant]);
-        let result = drive(&effects, Handshake::new(vec![intent], inside, dropped)).await;
-        // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
-        // leads to the records of new nested stacks.
-        if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }
-    });
-    let (result, journal) = result.await?;
-    Ok((result?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
+impl Writer {
+    /// Writes the intent of a deploy, looks at other stacks, and rolls the intent back if they forbid it.
+    /// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.
+    pub async fn deploy_handshake(
+        &self,
+        run: &Run,
+        stack: &StackRef,
+        deploy: DeployIntent<'_>,
+        inside: Vec<RecordKey>,
+        dropped: DroppedExports,
+        staged: &PlannedStacks,
+    ) -> Result<(HandshakeResult, StackRef)> {
+        let mut intent = deploy.planned.intent();
+        // The records of these producers do not have the new values yet, and this run holds their locks.
+        intent.sources.retain(|source| !staged.has(&source.key));
+        let result = Session::work_on(&self.invocation, run, stack, async |session| {
+            let participant = Participant::open(session, stack, Some(deploy)).await?;
+            let effects = HandshakeEffects::new(&self.invocation, vec![participant]);
+            let result = drive(&effects, Handshake::new(vec![intent], inside, dropped)).await;
+            // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
+            // leads to the records of new nested stacks.
+            if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }
+        });
+        let (result, journal) = result.await?;
+        Ok((result?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
+    }
+
+    /// Withdraws the exports of all stacks of a destroy, and scans for consumers outside of the run. A refusal leaves every record as
+    /// it was found. Returns a result for each stack.
+    pub async fn destroy_handshake(
+        &self,
+        run: &Run,
+        stacks: &[StackRef],
+        task: &DestroyTask,
+    ) -> Result<Vec<HandshakeResult>> {
+        Session::work_on_all(&self.invocation, run, stacks, async |sessions| {
+            let entered: Vec<_> = sessions.iter().zip(stacks).collect();
+            let participants = Error::collect(
+                each(&entered, |(session, stack)| Participant::open(session, stack, None)).await,
+            )?;
+            let mut parts: Vec<_> =
+                participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
+
+            // CloudFormation has imported these stacks, so their importers must not stop the run.
+            if task.hand_over {
+                for part in &mut parts {
+                    part.takes = ExportLoss::Nothing;
+                }
+            }
+
+            let handshake = Handshake::new(parts, stacks.iter().map(StackRef::key), DroppedExports::new());
+            drive(&HandshakeEffects::new(&self.invocation, participants), handshake).await
+        })
+        .await
+    }
 }
 
 /// A stack of the run that takes part in a handshake.
-pub(crate) struct Participant<'a> {
+struct Participant<'a> {
     session: &'a Session,
     stack: &'a StackRef,
     records: Mutex<StackRecordStore>,
@@ -74,7 +108,7 @@ pub(crate) struct Participant<'a> {
 }
 
 impl<'a> Participant<'a> {
-    pub async fn open(
+    async fn open(
         session: &'a Session,
         stack: &'a StackRef,
         deploy: Option<DeployIntent<'a>>,
@@ -85,7 +119,7 @@ impl<'a> Participant<'a> {
     }
 
     /// Returns the intent of a stack that is destroyed.
-    pub fn destroy_intent(&self, retained: &Retained<'_>) -> StackIntent {
+    fn destroy_intent(&self, retained: &Retained<'_>) -> StackIntent {
         destroy_intent(&self.session.key, &self.found, retained)
     }
 
@@ -132,14 +166,14 @@ impl<'a> Participant<'a> {
 
 /// The handler for the effects of a handshake, on the stacks of the run that take part in it and on all
 /// others.
-pub(crate) struct HandshakeEffects<'a> {
+struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
     others: CatalogEffects<'a>,
     has_failed_save: Cell<bool>,
 }
 
 impl<'a> HandshakeEffects<'a> {
-    pub fn new(invocation: &'a Invocation, participants: Vec<Participant<'a>>) -> Self {
+    fn new(invocation: &'a Invocation, participants: Vec<Participant<'a>>) -> Self {
         Self { participants, others: CatalogEffects::new(invocation), has_failed_save: Cell::new(false) }
     }
 

@@ -1,0 +1,114 @@
+//! Finds all that speaks against an adoption before CloudFormation gives anything up.
+
+use cdkd_core::error::Cause;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::adoption::survey::Survey;
+use cdkd_core::run::adoption::{ResourceRead, StackSurvey};
+use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
+use cdkd_core::run::steps::resolve::preparation::PrepareResponse;
+use cdkd_core::run::{Run, StackRef, id_in_run};
+use cdkd_core::{Code, Error, Kind, Result, TemplateLocation};
+use serde::Serialize;
+
+use crate::read::{AdoptedResources, Reader};
+use crate::rounds;
+use crate::rounds::verdict::survey_and_judge;
+use crate::write::Writer;
+
+#[derive(Serialize)]
+pub(crate) struct SurveyResponse {
+    /// Whether all resources are read. Otherwise the function has to be invoked again.
+    done: bool,
+    run: Run,
+}
+
+/// Plans and judges the adoption.
+pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Result<PrepareResponse> {
+    let config = reader.config(run).await?;
+    // Nothing is locked yet, so the records are read as in a dry run.
+    let unlocked = Run { dry_run: true, ..run.clone() };
+    let view = reader.view_ahead_of_run(&unlocked, config.deploy()?);
+    let plan = Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, stacks)).await?;
+    survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check()?;
+    Ok(run.clone().into())
+}
+
+/// Reads the resources, as many as there is time for. Notes all obstacles that earlier steps and this one have found.
+pub(crate) async fn survey(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<SurveyResponse> {
+    let (config, earlier) = futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
+    let readings = earlier.map(|earlier| earlier.readings).unwrap_or_default();
+    let mut survey = Survey { execution: run.execution.clone(), readings, ..Survey::default() };
+    let resources = AdoptedResources::new(reader, reader.time_left() / 4);
+
+    let unlocked = Run { dry_run: true, ..run.clone() };
+    let view = reader.view_ahead_of_run(&unlocked, config.deploy()?);
+    let mut obstacles = config.deploy()?.refusals_as_errors();
+    let plan = match Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, stacks)).await {
+        Ok(plan) => Some(plan),
+        Err(error) if error.kind() == Kind::Retryable => return Err(error),
+        Err(error) => {
+            obstacles.push(error);
+            None
+        }
+    };
+
+    for deployment in plan.iter().flat_map(RunPlan::deployments) {
+        if !Box::pin(survey_stack(&resources, deployment, &mut survey, &mut obstacles)).await? {
+            return Ok(SurveyResponse { done: false, run: writer.document(run, &survey).await? });
+        }
+    }
+
+    let adopted = config.deploy()?.stacks.iter().filter_map(|stack| stack.adopted.as_ref());
+    survey.texts = adopted.flat_map(|stack| stack.texts.iter().cloned()).collect();
+    survey.obstacles = obstacles.iter().flat_map(Error::each).map(Cause::from).collect();
+    Ok(SurveyResponse { done: true, run: writer.document(run, &survey).await? })
+}
+
+/// Reads the resources of a stack in rounds, because one may be needed to find another. Returns
+/// `false` if the next invocation has to go on.
+async fn survey_stack(
+    resources: &AdoptedResources<'_>,
+    deployment: &Deployment,
+    survey: &mut Survey,
+    obstacles: &mut Vec<Error>,
+) -> Result<bool> {
+    let key = deployment.stack.key();
+    let readings = survey.readings.remove(&id_in_run(key)).unwrap_or_default();
+    let Some(mut of_stack) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
+    let mut is_in_time = true;
+    while is_in_time {
+        let reads = of_stack.next_reads();
+        if reads.is_empty() {
+            break;
+        }
+        for (read, models) in reads.iter().zip(resources.read(key, &reads).await) {
+            match models {
+                Some(Ok(models)) => of_stack.note(&read.id, models),
+                // Only the role of the stack may be allowed to read it, which this function cannot use.
+                Some(Err(_)) if deployment.stack.stack.inputs.config.role.is_some() => {}
+                Some(Err(refused)) => obstacles.push(unreadable(key, read, &refused.message)),
+                None => is_in_time = false,
+            }
+        }
+    }
+    obstacles.extend(of_stack.conclude(survey).err());
+    survey.readings.insert(id_in_run(key), of_stack.readings);
+    Ok(is_in_time)
+}
+
+fn unreadable(key: &RecordKey, read: &ResourceRead, why: &str) -> Error {
+    let message = format!(
+        "the stack cannot be adopted, because cdkd cannot read `{}` ({}) from AWS: \
+        {why}",
+        read.id,
+        read.state.type_name()
+    );
+    Error::new(Code::CannotAdopt, message)
+        .hint("run the adoption again; if AWS has denied an action, first allow that action for cdkd's execution role `cdkd-exec`")
+        .location(&TemplateLocation::stack(key.stack.as_str()).at(&read.id))
+}

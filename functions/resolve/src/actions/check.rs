@@ -1,0 +1,67 @@
+//! `check` finds out without any lock whether a deploy has nothing to do at all.
+//!
+//! It looks for other runs on its stacks before it reads the records, and again afterwards. If there is none, the result is
+//! the same as if the deploy had locked the stacks for a moment.
+
+use cdkd_core::Result;
+use cdkd_core::lifecycle::needs_recovery;
+use cdkd_core::run::plan::{StackPlan, Timing};
+use cdkd_core::run::steps::resolve::preparation::PrepareResponse;
+use cdkd_core::run::{Run, StackRef};
+
+use crate::read::{NO_JOURNAL, Reader};
+use crate::rounds;
+use crate::rounds::verdict::survey_and_judge;
+use crate::write::Writer;
+
+/// Returns the summaries of all stacks if all are unchanged, and otherwise no summary. An error also gives no summary,
+/// because the steps under the locks meet it again and report it.
+pub(crate) async fn check(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stacks: &[StackRef],
+) -> PrepareResponse {
+    Box::pin(try_check(reader, writer, run, stacks)).await.unwrap_or_else(|_| run.clone().into())
+}
+
+async fn try_check(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<PrepareResponse> {
+    let keys = stacks.iter().map(StackRef::key).collect::<Vec<_>>();
+    let (config, is_busy_before) = futures::try_join!(reader.config(run), reader.is_busy(&keys))?;
+    if is_busy_before {
+        return Ok(run.clone().into());
+    }
+
+    let unlocked = Run { dry_run: true, ..run.clone() };
+    // `is_busy` has just found no journal, so none has to be read.
+    let without_journals: Vec<StackRef> =
+        stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
+    let view = reader.view_ahead_of_run(&unlocked, config.deploy()?);
+    let plan = Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, &without_journals)).await?;
+    let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
+
+    if plan.stacks.iter().any(is_unfinished)
+        || unchanged.stacks.len() < stacks.len()
+        || survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check().is_err()
+        || futures::try_join!(reader.is_busy(&keys), reader.has_failure_in_history(&plan))? != (false, false)
+    {
+        // A run asks CloudFormation for its exports only once (requirement E14).
+        return Ok(view.keep_foreign_exports(run.clone()).await?.into());
+    }
+
+    let run = writer.document(run, &unchanged).await?;
+    Ok(PrepareResponse {
+        unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
+        ..run.into()
+    })
+}
+
+/// Whether an earlier run has left work on a stack.
+fn is_unfinished(stack: &StackPlan) -> bool {
+    needs_recovery(stack.record()) || stack.record().has_unfinished_moves()
+}

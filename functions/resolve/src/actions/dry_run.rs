@@ -1,0 +1,97 @@
+//! A dry run plans all stacks of a deploy or a destroy. No stack is locked, and no record changes.
+
+use cdkd_core::error::Cause;
+use cdkd_core::run::documents::destroy_outlook::DestroyOutlook;
+use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::documents::result::ExecutionOutput;
+use cdkd_core::run::plan::view::masked::mask_earlier_secrets;
+use cdkd_core::run::plan::{StackPlan, Timing};
+use cdkd_core::run::{Run, StackRef, id_in_run};
+use cdkd_core::{Error, Result};
+
+use super::findings::{Findings, Report, no_changes};
+use crate::read::Reader;
+use crate::rounds;
+use crate::rounds::verdict::judge_with_review;
+use crate::write::{PLAN_TEXT, Writer};
+
+/// Plans all stacks, each as if those before it were deployed.
+pub(crate) async fn deploy(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<ExecutionOutput> {
+    let config = reader.config(run).await?;
+    let task = config.deploy()?;
+    let view = reader.view_ahead_of_run(run, task);
+
+    // If planning fails, an earlier refusal goes first: a deploy would not have come as far as to make a plan.
+    let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await;
+    let plan = plan.or_else(|error| Error::all(task.refusals_as_errors()).and(Err(error)))?;
+
+    let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
+    let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
+    let adoption = reader.adoption_survey(run).await?;
+    let constructs = reader.constructs(run).await?;
+    let (plan, mut objections) = plan.with_verdict(verdict, &constructs);
+    objections.notices.extend(survey.notice_of_failed_reads());
+
+    let mut plan_id = None;
+    if let Some(mut saved) = task.to_save.clone() {
+        let bases = plan.bases(&survey.external_state());
+        saved.stacks = bases.into_iter().map(|(key, basis)| (id_in_run(&key), basis)).collect();
+        plan_id = Some(writer.saved_plan(&saved).await?);
+    }
+
+    let shown = plan.views(&survey.external_state());
+    let mut plans: Vec<PlanDocument> =
+        plan.into_deployments().map(|deployment| deployment.planned.document(&run.execution)).collect();
+    mask_earlier_secrets(&mut plans);
+
+    let findings = Findings {
+        plans,
+        shown,
+        warnings: [&adoption.warnings[..], &objections.warnings[..]].concat(),
+        notices: objections.notices,
+        refusals: objections.refusals,
+        plan_id,
+    };
+    let Report { response, result, text } = findings.into_report(run, &config, None);
+    writer.dry_run(run, &result, text).await?;
+
+    if task.options.fail {
+        no_changes(
+            &response.stacks,
+            &reader.settings().runs_bucket,
+            &run.document(PLAN_TEXT),
+            &response.result,
+        )?;
+    }
+    Ok(response)
+}
+
+/// Plans the deletes of all stacks.
+pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Result<ExecutionOutput> {
+    let config = reader.config(run).await?;
+    reader.refuse_lost_records(&config.stacks()).await?;
+    let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
+    let view = reader.view();
+    let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
+    let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
+
+    let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();
+    let outlook = DestroyOutlook::new(plan.stacks.iter().map(StackPlan::plan), refusals);
+    let document = |stack: &StackPlan| PlanDocument::new(&run.execution, stack.plan().clone(), None);
+    let findings = Findings {
+        plans: plan.stacks.iter().map(document).collect(),
+        shown: plan.views(&survey.external_state()),
+        notices: verdict.notices,
+        plan_id: verdict.plan_id,
+        ..Findings::default()
+    };
+    let Report { response, result, text } = findings.into_report(run, &config, Some(outlook));
+
+    writer.dry_run(run, &result, text).await?;
+    Ok(response)
+}

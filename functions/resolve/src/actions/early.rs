@@ -1,0 +1,71 @@
+//! Plans a round of [early creates](cdkd_core::run::early), with the values that the producers of a stack offer so far.
+
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::early::EarlyPlan;
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::{Code, Error, Result};
+use serde::Serialize;
+
+use crate::read::Reader;
+use crate::rounds::stack::plan_alone;
+use crate::write::{DeployIntent, Writer};
+
+#[derive(Serialize)]
+pub(crate) struct EarlyResponse {
+    /// Whether a round was planned. Otherwise the producers have ended.
+    planned: bool,
+    stack: StackRef,
+}
+
+pub(crate) async fn plan_round(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    mut stack: StackRef,
+) -> Result<EarlyResponse> {
+    let key = stack.key();
+    let (config, prepared) = futures::try_join!(reader.config(run), reader.prepared(run))?;
+    let Some(start) = prepared.for_stack(&key).early else {
+        return Err(Error::new(
+            Code::InternalError,
+            format!(
+                "cdkd tried to create resources of {key} before its dependencies had \
+            finished, although the plan does not allow that"
+            ),
+        ));
+    };
+    let producers = reader.producers(run, &start).await?;
+    if start.is_over(&producers) {
+        return Ok(EarlyResponse { planned: false, stack });
+    }
+
+    let ready = start.ready(&producers);
+    let mut plan = None;
+    if !ready.is_empty() {
+        let of_stack = prepared.for_stack(&key);
+        let dropped = prepared.dropped();
+        let pending = start.pending_stacks(&producers);
+        let mut deployment =
+            Box::pin(plan_alone(reader, run, &stack, &config, &of_stack, &pending, &dropped)).await?;
+
+        of_stack.enforce(&mut deployment)?;
+        let entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
+        start.narrow(&mut deployment);
+        let planned = deployment.planned.before_turn(of_stack);
+
+        // The stack puts on record which values it is about to use. It takes nothing away, so it does not matter which others count
+        // as part of the run.
+        let intent = DeployIntent { planned: &planned, config: config.deploy()?.stack(&key)? };
+        (_, stack) =
+            Box::pin(writer.deploy_handshake(run, &stack, intent, config.stacks(), dropped, &pending))
+                .await?;
+        writer.history_entry(&key, entry.as_ref()).await?;
+        plan = Some(PlanDocument::new(&run.execution, planned.into_plan(), None));
+    }
+
+    let round = EarlyPlan::count(&stack);
+    let document = EarlyPlan { execution: run.execution.clone(), round, start, ready, plan };
+    let stack = writer.early_plan(run, &stack, &document).await?;
+    Ok(EarlyResponse { planned: true, stack })
+}

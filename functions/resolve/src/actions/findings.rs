@@ -1,0 +1,132 @@
+//! Makes the documents and the response of a dry run from what it has found.
+
+use cdkd_core::error::Cause;
+use cdkd_core::name::RecordKey;
+use cdkd_core::render;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::destroy_outlook::DestroyOutlook;
+use cdkd_core::run::documents::first_items;
+use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::documents::result::{ExecutionOutput, Outcome, RunResult, StackResult, StackSummary};
+use cdkd_core::run::{Document as _, Run};
+use cdkd_core::stack_plan::view::StackView;
+use cdkd_core::{Code, Error, Result};
+
+use crate::write::PLAN_TEXT;
+
+/// How many stacks a refusal names.
+const NAMED: usize = 20;
+
+/// What a dry run has found out about its stacks, in their order.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub plans: Vec<PlanDocument>,
+    pub shown: Vec<StackView>,
+    /// The warnings about the run as a whole.
+    pub warnings: Vec<String>,
+    pub notices: Vec<String>,
+    pub refusals: Vec<Cause>,
+    pub plan_id: Option<String>,
+}
+
+pub(super) struct Report {
+    /// The response of the execution.
+    pub response: ExecutionOutput,
+    pub result: RunResult,
+    /// The plans as people read them.
+    pub text: String,
+}
+
+impl Findings {
+    pub fn into_report(self, run: &Run, config: &RunConfig, destroy: Option<DestroyOutlook>) -> Report {
+        let Self { plans, shown, warnings, notices: verdicts, refusals, plan_id } = self;
+
+        let summary = |(plan, view): (&PlanDocument, &StackView)| StackSummary {
+            changes: Some(view.changes),
+            counts: Some(plan.counts),
+            ..StackSummary::new(&RecordKey::new(plan.stack.clone(), plan.region.clone()), Outcome::Planned)
+        };
+        let summaries: Vec<StackSummary> = plans.iter().zip(&shown).map(summary).collect();
+
+        let notices = [&config.notices[..], &verdicts].concat();
+        let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
+        let mut warnings: Vec<String> =
+            config.warnings.iter().chain(&refused).chain(&warnings).cloned().collect();
+        for plan in &plans {
+            warnings.extend(plan.warnings.iter().cloned());
+        }
+
+        let response = ExecutionOutput {
+            cdkd_version: Some(cdkd_version::RELEASE.to_owned()),
+            outcome: Outcome::Planned,
+            stacks: summaries.clone(),
+            notices: first_items(&notices),
+            warnings: first_items(&warnings),
+            result: run.document(RunResult::NAME),
+            plan: Some(run.document(PLAN_TEXT)),
+            plan_id,
+            refusals: first_items(&refusals).into_iter().map(Cause::abridged).collect(),
+            destroy: destroy.as_ref().map(DestroyOutlook::abridged),
+        };
+
+        let text = if let Some(outlook) = &destroy {
+            render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &verdicts].concat())
+        } else {
+            let notices = &notices;
+            let plan_id = response.plan_id.as_deref();
+            render::plan::report(
+                &shown,
+                render::plan::Remarks {
+                    notices,
+                    warnings: &warnings,
+                    refusals: refusals.len(),
+                    plan_id,
+                    verbose: false,
+                },
+            )
+        };
+
+        let result = RunResult {
+            cdkd_version: Some(cdkd_version::RELEASE.to_owned()),
+            run: run.without_documents(),
+            response: Some(response.clone()),
+            outcome: Outcome::Planned,
+            stacks: summaries.into_iter().map(|summary| StackResult::new(summary, None)).collect(),
+            notices,
+            warnings,
+            timeline: None,
+            shown: Some(shown),
+            plans: Some(plans),
+            destroy,
+            error: None,
+        };
+        Report { response, result, text }
+    }
+}
+
+/// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
+pub(super) fn no_changes(
+    summaries: &[StackSummary],
+    runs_bucket: &str,
+    plan: &str,
+    result: &str,
+) -> Result<()> {
+    let changed: Vec<String> = summaries
+        .iter()
+        .filter(|summary| summary.changes == Some(true))
+        .map(|summary| summary.key().to_string())
+        .collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let named = changed.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
+    let more =
+        if changed.len() > NAMED { format!(" and {} more", changed.len() - NAMED) } else { String::new() };
+    Err(Error::new(
+        Code::PlanHasChanges,
+        format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), summaries.len()),
+    )
+    .hint(format!("`--fail` makes any change an error; deploy the app to apply the changes. The plan is at s3://{runs_bucket}/{plan}"))
+    .detail("plan", plan)
+    .detail("result", result))
+}

@@ -1,0 +1,72 @@
+//! `prepare` plans and judges a run before anything is touched. It also finds the stacks that have nothing to do.
+
+use std::collections::BTreeMap;
+
+use cdkd_aws::settings;
+use cdkd_core::Result;
+use cdkd_core::protocol::handshake::HandshakeResult;
+use cdkd_core::references::export_state::DroppedExports;
+use cdkd_core::run::plan::{PreparedStack, Timing};
+use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::steps::resolve::preparation::{JudgedDeploy, Preparation, PrepareResponse};
+use cdkd_core::run::{Run, StackRef, id_in_run};
+
+use crate::read::Reader;
+use crate::rounds;
+use crate::rounds::verdict::survey_and_judge;
+use crate::write::Writer;
+
+/// Plans and judges a deploy, and adds it to the log. It changes no record.
+pub(crate) async fn deploy(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stacks: &[StackRef],
+    may_start_early: bool,
+) -> Result<PrepareResponse> {
+    let config = reader.config(run).await?;
+    let view = reader.view_ahead_of_run(run, config.deploy()?);
+    let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await?;
+    let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
+
+    // The time is taken before the verdict reads the alarms, so that no alarm falls between that check and the watch.
+    let watched_since = plan.watches_alarms().then(settings::now);
+    let verdict = survey_and_judge(reader, &view, &plan, Timing::Ahead).await?;
+    verdict.check()?;
+
+    let judged = JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early };
+    let mut preparation = Preparation::new(run, stacks, judged)?;
+
+    let run = writer.preparation(run, &view, &mut preparation).await?;
+    Ok(preparation.into_response(run, &config))
+}
+
+/// Before any stack is destroyed, withdraws the exports of all of them and scans for consumers outside of the run. Otherwise a later
+/// stack might be refused when the first ones are gone.
+pub(crate) async fn destroy(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<PrepareResponse> {
+    let config = reader.config(run).await?;
+    let task = config.destroy()?;
+    let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
+    survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?.check()?;
+
+    let results = writer.destroy_handshake(run, stacks, task).await?;
+
+    let mut prepared_stacks = BTreeMap::new();
+    for (stack, HandshakeResult { warnings, .. }) in stacks.iter().zip(results) {
+        prepared_stacks
+            .insert(id_in_run(&stack.key()), PreparedStack { warnings, ..PreparedStack::default() });
+    }
+    let prepared = Prepared {
+        locks: reader.known_locks(run),
+        moves: plan.moves.decided,
+        ..Prepared::new(&run.execution, &DroppedExports::new(), prepared_stacks)
+    };
+
+    let run = writer.document(run, &prepared).await?;
+    Ok(PrepareResponse { moves: Some(prepared.moves.len()).filter(|count| *count > 0), ..run.into() })
+}

@@ -1,0 +1,112 @@
+//! Plans one stack when its turn has come, with the values that earlier stacks have produced.
+
+use cdkd_aws::settings;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::plan::{Deployment, PreparedStack, RunPlan, Timing};
+use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::steps::resolve::Resolved;
+use cdkd_core::run::steps::resolve::preparation::stacks_with_turns;
+use cdkd_core::run::steps::turn::plan_destroy;
+use cdkd_core::run::{Run, StackRef, cancellation, id_in_run};
+use cdkd_core::{Code, Error, Result};
+
+use crate::read::{Reader, TurnDocuments};
+use crate::rounds::stack::plan_alone;
+use crate::rounds::verdict::survey_and_judge;
+use crate::write::{DeployIntent, Writer};
+
+/// Plans the deploy of a stack, announces to other stacks what it changes for them, and writes its plan and its history entry.
+pub(crate) async fn deploy(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stack: &StackRef,
+) -> Result<Resolved> {
+    if let Some(error) = reader.failure_of_assets(run, stack).await? {
+        return Err(error);
+    }
+    let TurnDocuments { config, prepared, watches_alarms, staged } =
+        reader.turn_documents(run, stack).await?;
+
+    let prepared = prepared.as_deref();
+    let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
+    let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
+    let mut deployment =
+        Box::pin(plan_alone(reader, run, stack, &config, &prepared_stack, &staged, &dropped)).await?;
+
+    let has_waited = settings::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
+    if has_waited && reader.is_cancelled(run).await {
+        return Err(cancellation::error().detail("outcome", UnfinishedState::NotStarted.name()));
+    }
+
+    // `prepare` has judged the run and added it to the log. A run that has skipped that step needs both here.
+    let mut summary = None;
+    if prepared.is_some() {
+        prepared_stack.enforce(&mut deployment)?;
+    } else {
+        let plan = RunPlan::for_single_stack(&config, deployment);
+        summary = DeploySummary::from_plan(&plan)?;
+        (deployment, prepared_stack) = Box::pin(judge_alone(reader, plan)).await?;
+    }
+
+    let Deployment { stack: unplanned, mut planned } = deployment;
+    planned.note_arriving_exports(&dropped);
+    dropped.extend(planned.dropped());
+    planned = planned.at_turn(prepared_stack, settings::now());
+
+    // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
+    let mut stack = stack.clone();
+    if !unplanned.is_idle(&planned) {
+        let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
+        let members = stacks_with_turns(&config, prepared);
+        let handshake;
+        (handshake, stack) = writer.deploy_handshake(run, &stack, intent, members, dropped, &staged).await?;
+        planned = planned.after_handshake(handshake);
+    }
+    if config.stacks().len() > 1 {
+        planned = planned.among_other_stacks();
+    }
+
+    let entry = StoredEntry::for_turn(&config, &unplanned, planned.plan())?;
+    let document = planned.document(&run.execution).with_deleted_paths(&unplanned);
+    let (resolved, (), ()) = futures::try_join!(
+        writer.plan_once(run, &stack, document),
+        writer.history_entry(unplanned.key(), entry.as_ref()),
+        writer.log_deploy(summary.as_ref())
+    )?;
+    Ok(Resolved { watched: watches_alarms, ..resolved })
+}
+
+/// Judges a run that has skipped the step `prepare`, because its only stack waits for no other.
+async fn judge_alone(reader: &Reader, plan: RunPlan<'_>) -> Result<(Deployment, PreparedStack)> {
+    let mut verdict = survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?;
+    verdict.check()?;
+
+    let lost = || Error::new(Code::InternalError, "the plan of this deploy has no stack");
+    let deployment = plan.into_deployments().next().ok_or_else(lost)?;
+    let prepared = verdict.stacks.remove(&id_in_run(deployment.stack.key())).unwrap_or_default();
+    Ok((deployment, prepared))
+}
+
+/// Plans the deletes of a stack from its record, and writes that plan.
+pub(crate) async fn destroy(
+    reader: &Reader,
+    writer: &Writer,
+    run: &Run,
+    stack: &StackRef,
+) -> Result<Resolved> {
+    let key = stack.key();
+    let (config, prepared, found) = futures::try_join!(
+        reader.config(run),
+        reader.prepared(run),
+        Box::pin(reader.records(run, &key, None)),
+    )?;
+
+    let routing = reader.settings().routing(&key, Some(&config));
+    let plan = plan_destroy(&key, found, &config, prepared.for_stack(&key), &routing)?;
+
+    writer.plan_once(run, stack, PlanDocument::new(&run.execution, plan, None)).await
+}

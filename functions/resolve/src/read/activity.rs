@@ -1,0 +1,46 @@
+//! Reads what other runs do or have done with the stacks, and whether this run is cancelled.
+
+use cdkd_core::Result;
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::history::EntryKey;
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::queue::line::Position;
+
+use super::Reader;
+use crate::each;
+
+impl Reader {
+    /// Whether one of the stacks has a lock or a journal, or any run waits in line.
+    pub async fn is_busy(&self, keys: &[RecordKey]) -> Result<bool> {
+        let store = &self.invocation.aws.store;
+        let settings = &self.invocation.settings;
+        let line = Position::folder(&settings.prefix);
+        let journals = RecordKey::journals(&settings.prefix);
+        // Each lock is looked for by itself, because a listing of all stacks grows with the account.
+        let object_keys: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
+        let locks = each(&object_keys, |object_key| store.is_listed(&settings.state_bucket, object_key));
+        let (locks, line, journals) = futures::try_join!(
+            async { locks.await.into_iter().collect::<Result<Vec<bool>>>() },
+            store.list(&settings.state_bucket, &line),
+            store.list(&settings.state_bucket, &journals)
+        )?;
+        let has_journal = |key: &RecordKey| {
+            let journal = key.journal(&settings.prefix);
+            journals.iter().any(|object| object.key.starts_with(&journal))
+        };
+        Ok(locks.contains(&true) || !line.is_empty() || keys.iter().any(has_journal))
+    }
+
+    /// Returns the last entry in the history of a stack, if that can be read.
+    pub async fn last_run(&self, stack: &RecordKey) -> Option<(EntryKey, StoredEntry)> {
+        let revisions = self.invocation.state.revisions(stack);
+        let last = revisions.history().await.unwrap_or_default().entries.pop()?;
+        let stored = revisions.read_entry(&last).await.ok()?;
+        Some((last, stored))
+    }
+
+    pub async fn is_cancelled(&self, run: &Run) -> bool {
+        self.invocation.runs.cancelled_at(run).await.is_some()
+    }
+}

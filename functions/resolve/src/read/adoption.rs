@@ -1,0 +1,71 @@
+//! Reads the resources that an adoption takes over, at a rate that AWS accepts.
+
+use std::time::Duration;
+
+use cdkd_aws::providers::call_rates::CallRates;
+use cdkd_aws::providers::live::LiveResources;
+use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::{Invocation, settings, system};
+use cdkd_core::name::RecordKey;
+use cdkd_core::provider::ProviderResult;
+use cdkd_core::run::adoption::ResourceRead;
+use serde_json::Value;
+
+use super::Reader;
+use crate::each;
+
+/// How often a resource is read while AWS throttles the requests or does not answer.
+const TRIES: u32 = 8;
+
+/// The model of a resource, or those of its parts.
+type Models = Vec<Option<Value>>;
+
+pub(crate) struct AdoptedResources<'r> {
+    invocation: &'r Invocation,
+    rates: CallRates,
+    /// The time that is kept free at the end of the invocation.
+    reserve: Duration,
+}
+
+impl<'r> AdoptedResources<'r> {
+    pub fn new(reader: &'r Reader, reserve: Duration) -> Self {
+        Self { invocation: &reader.invocation, rates: CallRates::default(), reserve }
+    }
+
+    /// Returns the response for each read, or `None` if the time has run out.
+    pub async fn read(&self, key: &RecordKey, reads: &[ResourceRead]) -> Vec<Option<ProviderResult<Models>>> {
+        each(reads, |read| async move {
+            system::timeout(self.invocation.left(self.reserve), self.resource(key, read)).await.ok()
+        })
+        .await
+    }
+
+    async fn resource(&self, key: &RecordKey, read: &ResourceRead) -> ProviderResult<Models> {
+        let Invocation { aws, settings, .. } = self.invocation;
+        let cloud = aws.cloud_control.for_region(&key.region);
+        let services = aws.own_service_apis();
+        let live = LiveResources {
+            cloud: &cloud,
+            services: &services,
+            account: &settings.account,
+            region: &key.region,
+        };
+        let schedule = Schedule::from_state(&read.state);
+        let region = key.region.as_str();
+        let mut models = Vec::new();
+        for (type_name, identifier) in &read.addresses {
+            for tries in 1..=TRIES {
+                self.rates.wait_for_turn(region, self.invocation.left(Duration::ZERO)).await;
+                let sent = settings::now();
+                let response = live.read(type_name, identifier, schedule.as_ref()).await;
+                self.rates.note(region, sent, response.as_ref().is_err_and(|refused| refused.throttled));
+                if tries == TRIES || !response.as_ref().is_err_and(|refused| refused.may_pass()) {
+                    models.push(response?);
+                    break;
+                }
+                system::sleep(settings::jitter(Duration::from_millis(250) * tries)).await;
+            }
+        }
+        Ok(models)
+    }
+}

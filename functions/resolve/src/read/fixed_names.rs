@@ -1,0 +1,80 @@
+//! Looks up whether resources exist under the [fixed names](cdkd_core::run::steps::resolve::fixed_names) that a plan needs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cdkd_aws::store::journal::read_journal;
+use cdkd_aws::store::owners::{Wanted, check_unowned};
+use cdkd_aws::system;
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::name::{PhysicalId, RecordKey};
+use cdkd_core::run::steps::resolve::fixed_names::ImportableName;
+use cdkd_core::stack_plan::checks::diagnostics::FixedName;
+use cdkd_core::{Error, Result};
+use indexmap::IndexMap;
+
+use super::Reader;
+use crate::each;
+
+/// How long the names of a stack are looked up for a prediction. The plan must stay quick, and the deploy finds out anyway.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The physical ids of the resources to import, by their stacks and logical ids.
+pub(crate) type ExistingResources = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
+
+impl Reader {
+    /// Returns the resources that exist under the names which the creates of a plan need.
+    ///
+    /// # Errors
+    /// Returns `CannotAdopt` if one of them belongs to another stack, or cannot be read.
+    pub async fn existing_resources(&self, names: &[ImportableName<'_>]) -> Result<ExistingResources> {
+        let models = each(names, |ImportableName { stack, name }| async move {
+            let cloud_control = self.invocation.aws.cloud_control.for_region(&stack.key().region);
+            match cloud_control.read(&name.step.type_name, &name.identifier).await {
+                Ok(model) => Ok(model),
+                Err(refused) if refused.may_pass() => Err(refused.error),
+                Err(refused) => Err(name.unreadable(stack.key(), &refused.message)),
+            }
+        });
+
+        let mut wanted = Vec::new();
+        for (ImportableName { stack, name }, model) in names.iter().zip(Error::collect(models.await)?) {
+            let Some(model) = model else { continue };
+            let Some(physical_id) = name.id_to_import(&model, &stack.record) else { continue };
+            wanted.push(Wanted {
+                key: stack.key().clone(),
+                address: name.step.address.clone(),
+                type_name: name.step.type_name.clone(),
+                physical_id,
+            });
+        }
+        check_unowned(&self.invocation, &wanted).await?;
+
+        let mut existing = ExistingResources::new();
+        for Wanted { key, address, physical_id, .. } in wanted {
+            existing.entry(key).or_default().insert(address, physical_id);
+        }
+        Ok(existing)
+    }
+
+    /// Returns an error for each of these names of a stack that is taken.
+    pub(super) async fn taken_names(&self, key: &RecordKey, names: &[FixedName<'_>]) -> Vec<Error> {
+        let cloud_control = &self.invocation.aws.cloud_control.for_region(&key.region);
+        let begun = system::now();
+        let limit = self.invocation.left(TIMEOUT).min(TIMEOUT);
+        let found = each(names, |wanted| async move {
+            let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
+            let found = system::timeout(limit.saturating_sub(system::since(begun)), read).await;
+            matches!(found, Ok(Ok(Some(_)))).then(|| wanted.taken(key))
+        });
+        let taken: Vec<Error> = found.await.into_iter().flatten().collect();
+
+        // A run that is in progress, or has died, may have created these resources for this very stack.
+        let has_empty_journal = async || {
+            read_journal(&self.invocation, key)
+                .await
+                .is_ok_and(|journal| journal.changes.is_empty() && journal.open.is_empty())
+        };
+        if taken.is_empty() || has_empty_journal().await { taken } else { Vec::new() }
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads the resources that a plan updates, so that it can show the [changes by hand](cdkd_core::drift::hotfixes) which it overwrites.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cdkd_aws::providers::call_rates::CallRates;
+use cdkd_aws::providers::live::LiveResources;
+use cdkd_aws::providers::schedules::Schedule;
+use cdkd_aws::system;
+use cdkd_core::drift::hotfixes::{PlannedUpdate, notice_of_failed_reads, secrets_to_hide, updates_to_read};
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::run::plan::{RunPlan, UpdateReads};
+use cdkd_core::stack_plan::view::hotfixes::StackHotfixes;
+use serde_json::Value;
+
+use super::Reader;
+use crate::each;
+
+/// How long all reads together may take. That is enough for the 500 resources of a large stack.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait before a resource counts as deleted. Cloud Control may not find a new one at once.
+const RECHECK_DELAY: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct FoundHotfixes {
+    pub by_stack: BTreeMap<RecordKey, StackHotfixes>,
+    /// Says that some resources could not be read. That fails no plan.
+    pub notice: Option<String>,
+}
+
+impl Reader {
+    pub(super) async fn hotfixes(&self, plan: &RunPlan<'_>, reads: UpdateReads) -> FoundHotfixes {
+        let mut updates = Vec::new();
+        let mut secrets = BTreeMap::new();
+        for deployment in plan.deployments() {
+            let key = deployment.stack.key();
+            for update in updates_to_read(deployment, reads) {
+                secrets.entry(key).or_insert_with(|| secrets_to_hide(deployment));
+                updates.push((key, update));
+            }
+        }
+
+        // The plan needs the rest of the function's time.
+        let limit = TIMEOUT.min(self.invocation.left(Duration::ZERO) / 3);
+        let begun = system::now();
+        let rates = &CallRates::default();
+        let models = each(&updates, |(key, update)| async move {
+            let left = limit.saturating_sub(system::since(begun));
+            let is_late = || Err("AWS has not responded in time".to_owned());
+            if left.is_zero() {
+                return is_late();
+            }
+            system::timeout(left, self.model_to_update(rates, &key.region, update))
+                .await
+                .unwrap_or_else(|_| is_late())
+        })
+        .await;
+
+        let mut found = FoundHotfixes::default();
+        let mut failures = Vec::new();
+        for ((key, update), model) in updates.iter().zip(models) {
+            let address = &update.step.address;
+            match model {
+                Ok(model) => {
+                    let of_stack = found.by_stack.entry((*key).clone()).or_default();
+                    let of_resource = of_stack.entry(address.clone()).or_default();
+                    update.add_hotfixes(model, secrets[key].as_ref(), of_resource);
+                }
+                Err(reason) => failures.push(format!("`{address}` of {key}: {reason}")),
+            }
+        }
+        found.notice = failures.first().map(|first| notice_of_failed_reads(failures.len(), first));
+        found
+    }
+
+    /// Returns the model of a resource, `None` if it was deleted, or the reason why it cannot be read.
+    async fn model_to_update(
+        &self,
+        rates: &CallRates,
+        region: &Region,
+        update: &PlannedUpdate<'_>,
+    ) -> Result<Option<Value>, String> {
+        let cloud = self.invocation.aws.cloud_control.for_region(region);
+        let services = self.invocation.aws.own_service_apis();
+        let live = LiveResources {
+            cloud: &cloud,
+            services: &services,
+            account: &self.invocation.settings.account,
+            region,
+        };
+        let schedule = Schedule::from_state(update.state);
+        let read_once = || live.read_at_rate(&self.invocation, rates, &update.resource, schedule.as_ref());
+
+        let mut response = read_once().await;
+        if matches!(response, Ok(None)) {
+            system::sleep(RECHECK_DELAY).await;
+            response = read_once().await;
+        }
+        response.map_err(|error| error.message().to_owned())
+    }
+}

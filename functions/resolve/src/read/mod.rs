@@ -1,0 +1,45 @@
+//! All that `resolve` reads, from the buckets and from AWS. Nothing here writes, and what to read is decided in the core. Start at
+//! [`Reader::stored_stack`], and for what a verdict needs at [`Reader::survey`].
+
+mod activity;
+mod adoption;
+mod documents;
+mod fixed_names;
+mod hotfixes;
+mod lost_records;
+mod records;
+mod repair;
+mod retained;
+mod survey;
+mod values;
+
+use std::time::Duration;
+
+use cdkd_aws::Invocation;
+use cdkd_aws::settings::Settings;
+
+pub(crate) use self::adoption::AdoptedResources;
+pub(crate) use self::documents::TurnDocuments;
+pub(crate) use self::fixed_names::ExistingResources;
+pub(crate) use self::records::NO_JOURNAL;
+pub(crate) use self::survey::Survey;
+
+/// Sends the requests of an invocation that change nothing.
+pub(crate) struct Reader {
+    invocation: Invocation,
+}
+
+impl Reader {
+    pub const fn new(invocation: Invocation) -> Self {
+        Self { invocation }
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.invocation.settings
+    }
+
+    /// Returns the time until Lambda ends the invocation.
+    pub fn time_left(&self) -> Duration {
+        self.invocation.left(Duration::ZERO)
+    }
+}

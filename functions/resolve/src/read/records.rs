@@ -1,0 +1,161 @@
+//! Reads the records of stacks, with their journals and revisions.
+
+use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
+use cdkd_aws::store::records::RecordTree;
+use cdkd_core::name::RecordKey;
+use cdkd_core::protocol::journal::Journal;
+use cdkd_core::run::documents::begun::Begun;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::plan::{FoundStack, Paths};
+use cdkd_core::run::stack::{FoundRecords, StackInputs};
+use cdkd_core::run::steps::resolve::stored_stack::StoredStack;
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::state::{Change, Record};
+use cdkd_core::{Code, Result};
+
+use super::Reader;
+
+/// The hint that `check` passes when its own listing has shown that a stack has no journal.
+pub(crate) const NO_JOURNAL: u64 = 0;
+
+impl Reader {
+    /// Reads the templates that a run has for a stack, and what is stored about that stack. Fails if its record is lost.
+    pub async fn stored_stack(
+        &self,
+        run: &Run,
+        stack: &StackRef,
+        config: &RunConfig,
+    ) -> Result<(StackInputs, StoredStack)> {
+        let documents = self.documents(run);
+        let key = stack.key();
+        let revisions = self.invocation.state.revisions(&key);
+
+        // A dry run skips the step `begin`, and so has no document of it.
+        let read_begun =
+            async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
+        // `begin` has compared the records with the history, and `check` does so at its end.
+        let lost_records = self.invocation.state.lost_records();
+        let lists_history = run.dry_run && stack.journal != Some(NO_JOURNAL);
+        let read_traces =
+            async { if lists_history { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
+        let (inputs, (stored, journal), begun, fetched, traces) = futures::try_join!(
+            Box::pin(documents.inputs(config, &key)),
+            Box::pin(self.stored_records(run, &key, stack.journal)),
+            read_begun,
+            revisions.read_ahead(stack.revision.as_ref()),
+            read_traces,
+        )?;
+
+        if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored.root().is_none() {
+            lost_records.refuse(&key).await?;
+        }
+        lost_records.check(&key, &stored, traces.as_ref()).await?;
+
+        let source = revisions.source(stored.all());
+        let revision = revisions.read_if_any(&source, fetched).await?;
+        let has_stored_root = stored.all().any(|(path, _)| path.is_root());
+        let found = StoredStack {
+            records: with_changes(&key, &stored, journal.changes),
+            has_stored_root,
+            revision,
+            has_stored_revision: source.is_stored(),
+            begun,
+            open_calls: journal.open.into_iter().map(|open| open.intent.address).collect(),
+        };
+        Ok((inputs, found))
+    }
+
+    /// Reads a stack that is to be destroyed, with the resources that are only in the journal of a run that died.
+    pub async fn stack_to_destroy(&self, key: &RecordKey, has_names: bool) -> Result<FoundStack> {
+        let journal = read_journal(&self.invocation, key).await?;
+        let open_calls = journal.open.iter().map(|open| open.intent.address.clone()).collect();
+        let (records, paths) = if has_names {
+            self.records_and_paths(key, journal.changes).await?
+        } else {
+            (self.records_with(key, journal.changes).await?, Paths::new())
+        };
+        Ok(FoundStack { key: key.clone(), records, paths, open_calls })
+    }
+
+    /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.
+    /// `hint` is where the journal ended after the step before ([`StackRef::journal`]).
+    pub async fn records(&self, run: &Run, key: &RecordKey, hint: Option<u64>) -> Result<FoundRecords> {
+        let (stored, journal) = Box::pin(self.stored_records(run, key, hint)).await?;
+        Ok(with_changes(key, &stored, journal.changes))
+    }
+
+    /// Reads the records as they are stored, and the journal.
+    async fn stored_records(
+        &self,
+        run: &Run,
+        key: &RecordKey,
+        hint: Option<u64>,
+    ) -> Result<(RecordTree, Journal)> {
+        let records = self.invocation.state.records();
+        if run.dry_run && hint == Some(NO_JOURNAL) {
+            return Ok((records.tree(key, &[]).await?, Journal::default()));
+        }
+
+        // Without a hint, the journal is read first. A run that ends in between moves its changes from there into the records.
+        if hint.is_none() && !run.dry_run {
+            let journal = read_journal(&self.invocation, key).await?;
+            return Ok((records.tree(key, &journal.changes).await?, journal));
+        }
+
+        // If the journal still ends at the hint, nobody has entered the stack since, and the order of the two reads does not matter. A dry
+        // run holds no lock, so no order would be safer.
+        let (journal, stored) =
+            futures::join!(read_journal_with_hint(&self.invocation, key, hint), records.tree(key, &[]));
+        let journal = journal?;
+        let is_undisturbed = run.dry_run || hint == Some(journal.next);
+        if is_undisturbed && journal.changes.is_empty() {
+            return Ok((stored?, journal));
+        }
+
+        Ok((records.tree(key, &journal.changes).await?, journal))
+    }
+
+    /// Reads the records, and applies these changes of a journal to them.
+    pub(super) async fn records_with(&self, key: &RecordKey, changes: Vec<Change>) -> Result<FoundRecords> {
+        let stored = self.invocation.state.records().tree(key, &changes).await?;
+        Ok(with_changes(key, &stored, changes))
+    }
+
+    /// Does the same as [`records_with`], and also returns the construct paths of the last deploy.
+    pub(super) async fn records_and_paths(
+        &self,
+        key: &RecordKey,
+        changes: Vec<Change>,
+    ) -> Result<(FoundRecords, Paths)> {
+        let stored = self.invocation.state.records().tree(key, &changes).await?;
+        let revisions = self.invocation.state.revisions(key);
+        let paths = revisions.construct_paths(&revisions.source(stored.all())).await;
+        Ok((with_changes(key, &stored, changes), paths))
+    }
+
+    /// Returns the keys of the nested stacks that have records below a stack.
+    pub async fn nested_records(&self, key: &RecordKey) -> Result<Vec<RecordKey>> {
+        self.invocation.state.records().nested(key).await
+    }
+
+    /// Reads the record of a stack from which the run stops to read a value.
+    pub async fn former_producer(&self, key: &RecordKey) -> Result<Option<Record>> {
+        match Box::pin(self.invocation.state.other_records().tree(key, &[])).await {
+            Ok(tree) => Ok(tree.merged()),
+            // A damaged record must not keep its consumers from getting away from it.
+            Err(error) if matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn with_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> FoundRecords {
+    let mut root = stored.merged();
+    for change in changes {
+        change.apply(root.get_or_insert_with(|| Record::new(key)));
+    }
+    let nested = stored.nested().map(|(path, record)| (path.to_owned(), record.clone())).collect();
+    FoundRecords { root, nested }
+}

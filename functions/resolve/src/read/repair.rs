@@ -1,0 +1,46 @@
+//! Reads what the [repair](cdkd_core::repair) of masked attributes needs.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::address::ResourceAddress;
+use cdkd_core::name::Region;
+use cdkd_core::provider::{identifiers, located};
+use cdkd_core::repair::masked_attributes::resources_to_read;
+use cdkd_core::state::{Record, ResourceState};
+use cdkd_core::{Error, Result};
+use serde_json::Value;
+
+use super::Reader;
+use crate::each;
+
+impl Reader {
+    /// Returns the models of the resources that have masked attributes, as far as they can be read.
+    pub async fn models_of_masked(
+        &self,
+        region: &Region,
+        record: &Record,
+    ) -> Result<BTreeMap<ResourceAddress, Value>> {
+        let resources = resources_to_read(record);
+        let found = Error::collect(each(&resources, |(_, state)| self.model_of_masked(region, state)).await)?;
+
+        let mut models = BTreeMap::new();
+        for ((address, _), model) in resources.into_iter().zip(found) {
+            if let Some(model) = model {
+                models.insert(address.clone(), model);
+            }
+        }
+        Ok(models)
+    }
+
+    async fn model_of_masked(&self, region: &Region, state: &ResourceState) -> Result<Option<Value>> {
+        let Some((type_name, identifier)) = identifiers(state).pop() else { return Ok(None) };
+        let identifier = located(&identifier, &self.invocation.settings.account, region);
+
+        match self.invocation.aws.cloud_control.for_region(region).read(&type_name, &identifier).await {
+            Ok(model) => Ok(model),
+            Err(refused) if refused.may_pass() => Err(refused.error),
+            // Only the role of the stack may be allowed to read it. Then the apply compares the values.
+            Err(_) => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads which of the resources that a stack has retained still exist, and whether another stack has taken them over.
+
+use cdkd_aws::store::owners::{Wanted, check_not_in_cloudformation, check_unowned};
+use cdkd_core::error::Kind;
+use cdkd_core::name::RecordKey;
+use cdkd_core::provider::identifiers;
+use cdkd_core::run::stack::UnplannedStack;
+use cdkd_core::run::steps::resolve::retained::RetainedSearch;
+use cdkd_core::stack_plan::Plan;
+use cdkd_core::stack_plan::rollback::resources::{Earlier, RollbackResources};
+use cdkd_core::stack_plan::rollback::retained::{RetainedInAws, RetainedResources};
+use cdkd_core::state::ResourceState;
+use cdkd_core::{Code, Result};
+
+use super::Reader;
+use crate::each;
+
+impl Reader {
+    /// Takes the retained resources out of the rollback resources that have been deleted since. If a read fails, the apply finds out.
+    pub async fn forget_deleted(&self, key: &RecordKey, rollback_resources: &mut RollbackResources) {
+        let retained: Vec<&ResourceState> = rollback_resources.retained.values().collect();
+        let mut gone = each(&retained, |state| self.is_gone(key, state)).await.into_iter();
+        rollback_resources.retained.retain(|_, _| gone.next() != Some(true));
+    }
+
+    async fn is_gone(&self, key: &RecordKey, state: &ResourceState) -> bool {
+        let earlier = Earlier::Retained(state);
+        if !earlier.has_properties() || !earlier.can_be_read() {
+            return false;
+        }
+        let Some((type_name, identifier)) = identifiers(state).pop() else { return false };
+        matches!(
+            self.invocation.aws.cloud_control.for_region(&key.region).read(&type_name, &identifier).await,
+            Ok(None)
+        )
+    }
+
+    /// Returns what a stack has retained under the names or the logical ids for which its plan creates resources, as far as it still exists.
+    /// The history is read only if the plan has such a create.
+    ///
+    /// # Errors
+    /// Returns `CannotAdopt` if the plan needs the name of a retained resource that another stack has taken over since.
+    pub async fn retained(&self, stack: &UnplannedStack, plan: &Plan) -> Result<RetainedInAws> {
+        let mut found = RetainedInAws::default();
+        let key = stack.key();
+
+        let search = RetainedSearch::new(stack, plan);
+        self.check_still_own(key, &search.unused).await?;
+        if !search.needs_history() {
+            return Ok(found);
+        }
+        let candidates = search.candidates(&self.invocation.state.revisions(key).read_entries().await?);
+
+        for (address, state) in candidates.under_names {
+            if self.is_gone(key, &state).await {
+                continue;
+            }
+            match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
+                Ok(()) => drop(found.to_reuse.insert(address, state)),
+                // The resource may yet get another name. Otherwise its create fails.
+                Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        for (address, state) in candidates.predecessors {
+            if found.has(&address, &state) || self.is_gone(key, &state).await {
+                continue;
+            }
+            match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
+                // Its data is in use elsewhere.
+                Err(error) if error.code() == Code::CannotAdopt => {}
+                // A plan that only warns does not depend on the records of all other stacks.
+                Ok(()) | Err(_) => drop(found.left_behind.insert(address, state)),
+            }
+        }
+        Ok(RetainedInAws { unused: search.unused, ..found })
+    }
+
+    /// Refuses to use resources that a failed deploy has retained, if CloudFormation has imported them since.
+    async fn check_still_own(&self, key: &RecordKey, unused: &RetainedResources) -> Result<()> {
+        let wanted: Vec<Wanted> =
+            unused.iter().map(|(address, state)| Wanted::retained(key, address, state)).collect();
+
+        match check_not_in_cloudformation(&self.invocation, &wanted).await {
+            Err(error) if error.code() == Code::CannotAdopt || error.kind() == Kind::Retryable => Err(error),
+            // Without the permission to ask, cdkd acts as if there were no CloudFormation.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Reads what the core has to know about the account to [judge](cdkd_core::run::plan::judge()) a plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use cdkd_aws::clients::{alarms, reviewer};
+use cdkd_aws::references::View;
+use cdkd_aws::settings;
+use cdkd_aws::store::catalog::RegionReferences;
+use cdkd_core::name::RecordKey;
+use cdkd_core::provider::single_resource_stack;
+use cdkd_core::references::scan::Scan;
+use cdkd_core::run::guards::alarms::AlarmProblem;
+use cdkd_core::run::plan::{
+    DoomedResource, ExternalState, Paths, Prediction, RunPlan, SharedWithCloudFormation, Timing, UpdateReads,
+};
+use cdkd_core::run::steps::resolve::fixed_names::{names_to_check, predict};
+use cdkd_core::state::Record;
+use cdkd_core::state::lock::Lock;
+use cdkd_core::{Error, Kind, Result};
+use serde_json::Value;
+
+use super::Reader;
+use super::hotfixes::FoundHotfixes;
+use crate::each;
+
+/// Owns what was read of the account, which an [`ExternalState`] borrows.
+#[derive(Default)]
+pub(crate) struct Survey<'v> {
+    regions: Vec<Rc<RegionReferences>>,
+    locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
+    importers: BTreeMap<RecordKey, Result<Scan>>,
+    partners: BTreeMap<RecordKey, Record>,
+    producers: Vec<(Record, Paths)>,
+    in_cloudformation: BTreeMap<RecordKey, SharedWithCloudFormation>,
+    predictions: Vec<Prediction>,
+    hotfixes: FoundHotfixes,
+    not_imported: Vec<RecordKey>,
+    alarm: Option<Result<AlarmProblem>>,
+}
+
+impl Survey<'_> {
+    pub fn external_state(&self) -> ExternalState<'_> {
+        ExternalState {
+            records: self.regions.iter().flat_map(|region| region.iter()).collect(),
+            locks: self.locks.clone(),
+            importers: self.importers.clone(),
+            partners: self.partners.clone(),
+            producers: &self.producers,
+            in_cloudformation: self.in_cloudformation.clone(),
+            predictions: &self.predictions,
+            hotfixes: self.hotfixes.by_stack.clone(),
+            not_imported: &self.not_imported,
+            alarm: self.alarm.clone(),
+            review: None,
+            now: settings::now(),
+        }
+    }
+
+    /// Says that some of the resources to update could not be read.
+    pub fn notice_of_failed_reads(&self) -> Option<String> {
+        self.hotfixes.notice.clone()
+    }
+}
+
+impl Reader {
+    /// Reads all that the plan [requires](RunPlan::required_reads) for its verdict.
+    pub async fn survey<'v>(
+        &self,
+        view: &'v View<'_>,
+        plan: &RunPlan<'_>,
+        timing: Timing,
+    ) -> Result<Survey<'v>> {
+        Box::pin(self.refuse_lost_sources(plan)).await?;
+
+        let required = plan.required_reads(timing);
+        let mut survey = Survey::default();
+
+        let cloudformation = &self.invocation.cloudformation;
+        let answers =
+            each(&required.handed_over, |key| cloudformation.has_resources(&key.region, key.stack.as_str()))
+                .await;
+        for (key, is_imported) in required.handed_over.iter().zip(Error::collect(answers)?) {
+            if !is_imported {
+                survey.not_imported.push(key.clone());
+            }
+        }
+
+        if required.locks {
+            survey.locks = view.locks().await?;
+        }
+        if required.all_records {
+            survey.regions = view.all_extracts().await?;
+        } else {
+            for region in &required.regions {
+                survey.regions.push(view.extracts_of(region).await?);
+            }
+        }
+
+        if required.locks {
+            for region in plan.stacks.iter().map(|stack| &stack.key().region).collect::<BTreeSet<_>>() {
+                survey.regions.push(view.missing_extracts(region).await?);
+            }
+        }
+
+        for (key, exports) in required.proxied {
+            let importers = lasting(self.invocation.cloudformation.importers(&key, exports).await)?;
+            survey.importers.insert(key, importers);
+        }
+
+        for key in required.partners {
+            let found = self.records_with(&key, Vec::new()).await?;
+            survey.partners.extend(found.root.map(|record| (key, record)));
+        }
+
+        let producers = Vec::from_iter(required.producers);
+        let found = each(&producers, |key| self.records_and_paths(key, Vec::new())).await;
+        // If a producer cannot be read, the plan shows its ids as they are.
+        for (records, paths) in found.into_iter().flatten() {
+            survey.producers.extend(records.root.map(|record| (record, paths)));
+        }
+
+        let doomed = Vec::from_iter(required.doomed);
+        let answers = each(&doomed, |(key, resources)| self.in_cloudformation(key, resources)).await;
+        for ((key, _), answer) in doomed.iter().zip(answers) {
+            // Without the permission to ask, cdkd acts as if there were no CloudFormation.
+            if let Ok(Some(resource)) = lasting(answer)? {
+                survey.in_cloudformation.insert(key.clone(), resource);
+            }
+        }
+
+        if required.predictions {
+            let all_names = names_to_check(plan, &self.settings().account);
+            for (deployment, names) in plan.deployments().zip(all_names) {
+                let taken = self.taken_names(deployment.stack.key(), &names).await;
+                survey.predictions.push(predict(deployment, taken));
+            }
+        }
+        if required.updates != UpdateReads::Nothing {
+            survey.hotfixes = Box::pin(self.hotfixes(plan, required.updates)).await;
+        }
+        if let Some(triggers) = &plan.guards.triggers {
+            survey.alarm =
+                lasting(alarms::first_problem(&self.invocation, triggers, None).await)?.transpose();
+        }
+        Ok(survey)
+    }
+
+    /// Asks the review function of the installation about a plan.
+    pub async fn review(&self, function: &str, event: &Value) -> Result<Value, String> {
+        reviewer::ask(&self.invocation, function, event).await
+    }
+
+    /// Returns one of the resources that CloudFormation has. It may have imported a store into any stack. It has other resources only after a
+    /// release or an adoption that was interrupted.
+    async fn in_cloudformation(
+        &self,
+        key: &RecordKey,
+        resources: &[DoomedResource],
+    ) -> Result<Option<SharedWithCloudFormation>> {
+        let cloudformation = &self.invocation.cloudformation;
+        let has_namesake = cloudformation.has_resources(&key.region, key.stack.as_str()).await?;
+
+        for resource in resources.iter().filter(|resource| has_namesake || resource.is_store) {
+            let owner = cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?;
+
+            // A single-resource stack is how cdkd itself manages the resource.
+            if let Some(owner) = owner.filter(|owner| !single_resource_stack::is_name(&owner.as_str().into()))
+            {
+                return Ok(Some(SharedWithCloudFormation {
+                    physical_id: resource.physical_id.clone(),
+                    owner,
+                }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Fails with an error that may pass, so that the step is tried again. Any other is an answer, which the verdict reports.
+fn lasting<T>(answer: Result<T>) -> Result<Result<T>> {
+    match answer {
+        Err(error) if error.kind() == Kind::Retryable => Err(error),
+        answer => Ok(answer),
+    }
+}

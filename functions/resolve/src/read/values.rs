@@ -1,0 +1,73 @@
+//! Reads the values that templates ask for: those of other stacks, SSM parameters and facts about the account.
+
+use cdkd_aws::references::View;
+use cdkd_aws::store::other_stacks::OtherStacks;
+use cdkd_core::Result;
+use cdkd_core::name::ExportName;
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::config::DeployTask;
+use cdkd_core::run::stack::references::retired_exports::Candidate;
+use cdkd_core::run::stack::{BoundStack, StackInputs, UnplannedStack};
+use cdkd_core::state::Record;
+use cdkd_core::template::Lookups;
+
+use super::Reader;
+
+impl Reader {
+    /// Returns a view of the other stacks that does not ask CloudFormation for exports.
+    pub fn view(&self) -> View<'_> {
+        View::new(&self.invocation)
+    }
+
+    /// Returns the view for the turn of a stack.
+    pub fn view_for_run<'v>(&'v self, run: &'v Run, task: &DeployTask) -> View<'v> {
+        View::for_run(&self.invocation, run, task)
+    }
+
+    /// Returns the view for the plan of a whole run.
+    pub fn view_ahead_of_run<'v>(&'v self, run: &'v Run, task: &DeployTask) -> View<'v> {
+        View::ahead_of_run(&self.invocation, run, task)
+    }
+
+    /// Gives the parameters of a stack their values. `previous` has those of the last deploy.
+    pub async fn bind(
+        &self,
+        inputs: StackInputs,
+        previous: &Record,
+        stack_id: &str,
+        lookups: Lookups,
+    ) -> Result<BoundStack> {
+        self.invocation.lookups.bind(inputs, previous, stack_id, lookups).await
+    }
+
+    /// Calls `evaluate` until the templates of the stack ask for nothing new. What they ask for is looked up in between.
+    pub async fn with_lookups<T>(
+        &self,
+        stack: &UnplannedStack,
+        evaluate: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        self.invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await
+    }
+
+    /// Returns a view of the resources that other stacks have on record.
+    pub fn other_stacks(&self) -> OtherStacks<'_> {
+        OtherStacks::new(&self.invocation)
+    }
+
+    /// Finds the stacks of cdkd and of CloudFormation that import these exports of a stack.
+    pub async fn importers(
+        &self,
+        view: &View<'_>,
+        stack: &UnplannedStack,
+        names: Vec<ExportName>,
+    ) -> Result<Candidate> {
+        let key = stack.key();
+        let mut candidate = Candidate::from_stack(stack);
+        if !names.is_empty() {
+            candidate.consumers = view.consumers(key, Some(&names)).await?.consumers;
+            let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };
+            candidate.importers = self.invocation.cloudformation.importers(key, in_proxy).await?.consumers;
+        }
+        Ok(candidate)
+    }
+}

@@ -1,0 +1,186 @@
+//! Plans a whole run.
+
+use std::collections::BTreeMap;
+
+use cdkd_aws::references::View;
+use cdkd_core::references::export_state::DroppedExports;
+use cdkd_core::references::planned_stacks::PlannedStacks;
+use cdkd_core::run::documents::config::{DeployTask, RunConfig};
+use cdkd_core::run::moves::expiring_stacks;
+use cdkd_core::run::plan::{
+    Deployment, Paths, PlanFeedback, RunPlan, RunPlanner, mark_allowed_leftovers, mark_held_by_leftovers,
+    mark_recreated, qualified_names,
+};
+use cdkd_core::run::stack::UnplannedStack;
+use cdkd_core::run::steps::resolve::fixed_names::importable_names;
+use cdkd_core::run::steps::resolve::moves::planned_stacks;
+use cdkd_core::run::steps::resolve::preparation::{may_have_unchanged, unchanged_stacks};
+use cdkd_core::run::steps::resolve::retire::{exports_that_may_stay, retire_exports};
+use cdkd_core::run::steps::unchanged::{UnchangedStacks, idle_commit};
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::{Error, Result};
+
+use super::{moves, stack};
+use crate::each;
+use crate::read::{ExistingResources, Reader};
+
+/// Plans a deploy. Its records are read without locks if `run` is a dry run.
+pub(crate) async fn deploy<'c>(
+    reader: &Reader,
+    view: &View<'_>,
+    run: &Run,
+    config: &'c RunConfig,
+    stacks: &[StackRef],
+) -> Result<RunPlan<'c>> {
+    let plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &ExistingResources::new())).await?;
+    if !config.deploy()?.requests.imports_existing {
+        return Ok(plan);
+    }
+
+    // Only a plan tells which resources are new, and which names they get.
+    let names = importable_names(&plan, &reader.settings().account);
+    let existing = Box::pin(reader.existing_resources(&names)).await?;
+    if existing.is_empty() {
+        return Ok(plan);
+    }
+    Box::pin(plan_in_rounds(reader, view, run, config, stacks, &existing)).await
+}
+
+/// Plans again until the stacks agree with each other. `existing` are the resources to import beside those that the input names.
+async fn plan_in_rounds<'c>(
+    reader: &Reader,
+    view: &View<'_>,
+    run: &Run,
+    config: &'c RunConfig,
+    stacks: &[StackRef],
+    existing: &ExistingResources,
+) -> Result<RunPlan<'c>> {
+    let mut feedback = PlanFeedback::default();
+    let mut round = 1;
+    loop {
+        let planned: Vec<&StackRef> =
+            stacks.iter().filter(|stack| !feedback.leaves_out(&stack.key())).collect();
+        let read = each(&planned, |stack| {
+            stack::unplanned(reader, run, stack, config, feedback.lookups(config, &stack.key()))
+        });
+        let mut unplanned = Error::collect(read.await)?;
+        for stack in &mut unplanned {
+            let found = existing.get(stack.key()).cloned().unwrap_or_default();
+            stack.existing.extend(found);
+        }
+
+        let mut plan = Box::pin(plan_stacks(reader, view, run, config, unplanned)).await?;
+        // Each round settles at least the next stack in the order of the run.
+        if !feedback.learn(&mut plan) || round > stacks.len() {
+            return Ok(plan);
+        }
+        round += 1;
+    }
+}
+
+/// Plans the stacks once, in the order of the run.
+async fn plan_stacks<'c>(
+    reader: &Reader,
+    view: &View<'_>,
+    run: &Run,
+    config: &'c RunConfig,
+    mut stacks: Vec<UnplannedStack>,
+) -> Result<RunPlan<'c>> {
+    let task = config.deploy()?;
+    let mut digests = BTreeMap::new();
+    if task.guards.approved.is_some() || task.to_save.is_some() {
+        digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
+    }
+
+    // The input names resources, and moves change the records from which the plans begin.
+    let has_names = run.dry_run || task.needs_preparing();
+    let paths = if has_names { paths(reader, run, &stacks).await? } else { Vec::new() };
+    let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
+    let moves = Box::pin(moves::search(reader, run, view, task, &allowed, &mut stacks)).await?;
+    expiring_stacks::inherit(&mut stacks, &moves.decided);
+    mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
+    mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
+    mark_held_by_leftovers(&mut stacks);
+    let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
+
+    let planned_stacks = planned_stacks(&stacks)?;
+    let retired = Box::pin(retire(reader, view, task, &planned_stacks, &mut stacks)).await?;
+
+    // Each stack is a round, because it imports what the plans before it export.
+    let mut planner = RunPlanner::new(config, moves, planned_stacks, retired);
+    for stack in stacks {
+        let imported =
+            view.import(stack.key(), &stack.reads(), &planner.planned_stacks, &planner.dropped).await;
+        let outcome = match imported {
+            Ok(mut imported) => {
+                planner.note_retired(stack.key(), &mut imported);
+                stack::plan(reader, &stack, &imported).await
+            }
+            Err(error) => Err(error),
+        };
+        planner.add(stack, outcome);
+    }
+
+    for key in planner.keys_of_former_producers() {
+        if let Some(record) = reader.former_producer(&key).await? {
+            planner.former_producers.insert(key, record);
+        }
+    }
+    planner.finish(paths, &digests)
+}
+
+/// Finds the exports that stay for their importers, although their templates no longer have them.
+async fn retire(
+    reader: &Reader,
+    view: &View<'_>,
+    task: &DeployTask,
+    planned_stacks: &PlannedStacks,
+    stacks: &mut [UnplannedStack],
+) -> Result<DroppedExports> {
+    let exports = exports_that_may_stay(stacks, planned_stacks, task.retires());
+
+    let mut candidates = Vec::new();
+    for (stack, names) in stacks.iter().zip(exports) {
+        candidates.push(reader.importers(view, stack, names).await?);
+    }
+    Ok(retire_exports(stacks, planned_stacks, &candidates))
+}
+
+/// Returns the construct paths for each stack. A resource that the app no longer has keeps that of the last deploy.
+async fn paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) -> Result<Vec<Paths>> {
+    let constructs = reader.constructs(run).await?;
+    Ok(stacks
+        .iter()
+        .map(|stack| stack.deployed_paths().into_iter().chain(constructs.paths(stack.key())).collect())
+        .collect())
+}
+
+/// Returns the stacks that can skip their steps.
+pub(crate) async fn unchanged(
+    reader: &Reader,
+    run: &Run,
+    plan: &RunPlan<'_>,
+    stacks: &[StackRef],
+) -> UnchangedStacks {
+    let mut idle_commits = BTreeMap::new();
+    if may_have_unchanged(plan) {
+        for Deployment { stack, planned } in plan.deployments() {
+            // A stack that cannot be evaluated reports that in its own steps.
+            if let Ok(Some(commit)) = reader.with_lookups(stack, || idle_commit(stack, planned)).await {
+                idle_commits.insert(stack.key().clone(), commit);
+            }
+        }
+    }
+    unchanged_stacks(run, plan, stacks, idle_commits)
+}
+
+/// Plans a destroy, also of resources that are only in the journal of a run that died.
+pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Result<RunPlan<'c>> {
+    let settings = reader.settings();
+    let keys = config.stacks();
+    let has_names = config.run.dry_run
+        || settings.rules.concern(&keys)
+        || !config.destroy()?.conditions.allow_data_loss.is_empty();
+    let found = each(&keys, |key| reader.stack_to_destroy(key, has_names)).await;
+    RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(found)?)
+}

@@ -1,0 +1,98 @@
+//! Plans one stack.
+
+use cdkd_core::Result;
+use cdkd_core::assembly::description::AdoptedStack;
+use cdkd_core::references::export_state::DroppedExports;
+use cdkd_core::references::imported::Imported;
+use cdkd_core::references::planned_stacks::PlannedStacks;
+use cdkd_core::repair::repair_attributes;
+use cdkd_core::repair::rewritten_parameters::with_original_parameters;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::plan::{Deployment, PreparedStack};
+use cdkd_core::run::stack::{Planned, UnplannedStack};
+use cdkd_core::run::steps::resolve::stored_stack::{check_nested_names_are_free, follow_prepared};
+use cdkd_core::run::steps::turn::AccountFacts;
+use cdkd_core::run::{Run, StackRef};
+use cdkd_core::state::Record;
+use cdkd_core::template::Lookups;
+
+use crate::read::Reader;
+
+/// Gathers everything that the plan of a stack is made from, except the values of other stacks. SSM parameters that do not exist are
+/// an error, unless `lookups` allow them.
+pub(super) async fn unplanned(
+    reader: &Reader,
+    run: &Run,
+    stack: &StackRef,
+    config: &RunConfig,
+    lookups: Lookups,
+) -> Result<UnplannedStack> {
+    let key = stack.key();
+    let settings = reader.settings();
+
+    // The first round has the templates and all that is stored.
+    let (mut inputs, stored) = Box::pin(reader.stored_stack(run, stack, config)).await?;
+    stored.check(&inputs)?;
+    let repaired = match (&stored.records.root, &stored.revision) {
+        (Some(record), Some(revision)) => with_original_parameters(record, revision, &inputs)?,
+        _ => None,
+    };
+    let baseline = stored.into_baseline(&inputs, &settings.account);
+
+    // A rollback cannot reuse a retained resource that somebody has deleted since.
+    if let Some(rollback_resources) = &mut inputs.config.rollback_resources {
+        Box::pin(reader.forget_deleted(&key, rollback_resources)).await;
+    }
+
+    // In the second round, the parameters get their values. The record has those of the last deploy.
+    let task = config.deploy()?;
+    lookups.extend(task.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
+    let empty = Record::new(&key);
+    let previous = repaired.as_ref().or(baseline.record()).unwrap_or(&empty);
+    let bound = reader.bind(inputs, previous, &baseline.stack_id, lookups).await?;
+    let mut stack = baseline.into_unplanned(bound, run, task, settings.routing(&key, Some(config)))?;
+
+    let models = Box::pin(reader.models_of_masked(&key.region, &stack.record)).await?;
+    repair_attributes(&mut stack, &models);
+
+    // The last round checks the templates, whose section `Rules` may ask for resources of the account.
+    stack.own_reads = reader.with_lookups(&stack, || stack.check()).await?;
+    if stack.new_nested().next().is_some() {
+        let on_record = reader.nested_records(&key).await?;
+        check_nested_names_are_free(&stack, on_record, &settings.state_bucket, &settings.prefix)?;
+    }
+    Ok(stack)
+}
+
+/// Plans a stack with the values that it reads from others.
+pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imported) -> Result<Planned> {
+    let planned = reader.with_lookups(stack, || stack.plan(imported)).await?;
+
+    let others = reader.other_stacks();
+    let mut facts = AccountFacts::default();
+    if planned.needs_resources_of_others() {
+        facts.resources_of_others = others.listed().await?;
+    }
+    facts.retained = Box::pin(reader.retained(stack, planned.plan())).await?;
+
+    Ok(planned.with_facts(facts))
+}
+
+/// Plans a stack without the others of its run. `staged` has the values of the stacks before it that are not on record.
+pub(crate) async fn plan_alone(
+    reader: &Reader,
+    run: &Run,
+    stack: &StackRef,
+    config: &RunConfig,
+    prepared: &PreparedStack,
+    staged: &PlannedStacks,
+    dropped: &DroppedExports,
+) -> Result<Deployment> {
+    let mut stack = Box::pin(unplanned(reader, run, stack, config, Lookups::default())).await?;
+    follow_prepared(&mut stack, prepared);
+
+    let view = reader.view_for_run(run, config.deploy()?);
+    let imported = view.import(stack.key(), &stack.reads(), staged, dropped).await?;
+    let planned = plan(reader, &stack, &imported).await?;
+    Ok(Deployment { stack, planned })
+}

@@ -1,0 +1,31 @@
+//! Finds all that speaks against a plan.
+
+use cdkd_aws::references::View;
+use cdkd_core::Result;
+use cdkd_core::run::guards::rules::review_request;
+use cdkd_core::run::plan::{RunPlan, Timing, Verdict, judge};
+
+use crate::read::{Reader, Survey};
+
+/// Reads what the plan requires, and judges it.
+pub(crate) async fn survey_and_judge(
+    reader: &Reader,
+    view: &View<'_>,
+    plan: &RunPlan<'_>,
+    timing: Timing,
+) -> Result<Verdict> {
+    let survey = Box::pin(reader.survey(view, plan, timing)).await?;
+    Ok(Box::pin(judge_with_review(reader, &survey, plan)).await)
+}
+
+/// Judges the plan, with the response of the review function if that has a say.
+pub(crate) async fn judge_with_review(reader: &Reader, survey: &Survey<'_>, plan: &RunPlan<'_>) -> Verdict {
+    let mut external = survey.external_state();
+    let verdict = judge(plan, &external);
+    let Some(function) = &verdict.reviewer else { return verdict };
+
+    let config = plan.config;
+    let event = review_request(&config.run, config.action(), config.claims(), &plan.views(&external));
+    external.review = Some(reader.review(function, &event).await);
+    judge(plan, &external)
+}

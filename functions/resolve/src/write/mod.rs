@@ -1,0 +1,131 @@
+//! All that `resolve` writes: documents of the run, history entries, and the intents in records. What they say is decided before. Start
+//! here for the documents, and in `handshake` for the records.
+
+mod handshake;
+
+use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::history::EntryKey;
+use cdkd_core::revision::log::LogKey;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::documents::plan::PlanDocument;
+use cdkd_core::run::documents::result::RunResult;
+use cdkd_core::run::early::EarlyPlan;
+use cdkd_core::run::guards::saved_plan::SavedPlan;
+use cdkd_core::run::steps::resolve::Resolved;
+use cdkd_core::run::steps::resolve::preparation::Preparation;
+use cdkd_core::run::{Document, Run, StackRef};
+use cdkd_core::{Error, Result};
+
+pub(crate) use self::handshake::DeployIntent;
+use crate::each;
+
+/// The name of the document that has the plans of a dry run as text.
+pub(crate) const PLAN_TEXT: &str = "plan.txt";
+
+/// Sends the requests of an invocation that change something.
+pub(crate) struct Writer {
+    invocation: Invocation,
+}
+
+impl Writer {
+    pub const fn new(invocation: Invocation) -> Self {
+        Self { invocation }
+    }
+
+    /// Writes a document of the run, and returns the run with its digest.
+    pub async fn document<D: Document>(&self, run: &Run, document: &D) -> Result<Run> {
+        self.invocation.runs.documents(run).write(document).await
+    }
+
+    /// Writes all that `prepare` has decided about a deploy, and returns the run with the digests of its new documents.
+    pub async fn preparation(
+        &self,
+        run: &Run,
+        view: &View<'_>,
+        preparation: &mut Preparation,
+    ) -> Result<Run> {
+        let state = &self.invocation.state;
+        let Preparation { prepared, unchanged, summary, entries_of_moves, failures_to_clear, .. } =
+            preparation;
+
+        let written = each(entries_of_moves, |moved| {
+            state.revisions(&moved.stack).write_entry(&moved.key, &moved.entry)
+        });
+        Error::collect(written.await)?;
+        for key in &*failures_to_clear {
+            state.revisions(key).clear_failure().await?;
+        }
+
+        // Later steps read the exports of CloudFormation from the documents of the run.
+        let known = view.keep_foreign_exports(run.clone()).await?;
+        let documents = self.invocation.runs.documents(&known);
+        prepared.locks = documents.known_locks();
+
+        let listed = async {
+            if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&*unchanged).await }
+        };
+        let logged = state.log_deploy(summary.as_ref());
+        let (mut run, listed, ()) = futures::try_join!(documents.write(&*prepared), listed, logged)?;
+        // Each of the two writes has added only its own digest to the run.
+        run.documents.extend(listed.documents);
+        Ok(run)
+    }
+
+    /// Writes the history entry of a stack, if it needs one. The entry has to be there before the first change, so that a rollback
+    /// finds a run that was stopped.
+    pub async fn history_entry(
+        &self,
+        stack: &RecordKey,
+        entry: Option<&(EntryKey, StoredEntry)>,
+    ) -> Result<()> {
+        let Some((key, entry)) = entry else { return Ok(()) };
+        self.invocation.state.revisions(stack).write_entry(key, entry).await
+    }
+
+    pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
+        self.invocation.state.log_deploy(summary).await
+    }
+
+    /// Writes the plan, unless an earlier try of this step has done so. A later plan would start from what the
+    /// run has already changed, but a rollback needs the resource states from before the run.
+    pub async fn plan_once(&self, run: &Run, stack: &StackRef, document: PlanDocument) -> Result<Resolved> {
+        let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
+        let (document, stack) = self
+            .invocation
+            .runs
+            .documents(run)
+            .write_once(stack, PlanDocument::NAME, document, keep_earlier)
+            .await?;
+
+        Ok(Resolved::new(&document.into_plan(), stack))
+    }
+
+    /// Writes a round of early creates, and returns the stack with its digest.
+    pub async fn early_plan(&self, run: &Run, stack: &StackRef, plan: &EarlyPlan) -> Result<StackRef> {
+        self.invocation.runs.documents(run).write_named(stack, &EarlyPlan::name(plan.round), plan).await
+    }
+
+    /// Keeps a plan, and returns its id.
+    pub async fn saved_plan(&self, plan: &SavedPlan) -> Result<String> {
+        let (id, objects) = plan.objects();
+        Error::collect(
+            each(&objects, |(key, text)| self.invocation.runs.write_text(key, text.clone())).await,
+        )?;
+        Ok(id)
+    }
+
+    /// Writes the plans of a dry run, their text and its result.
+    pub async fn dry_run(&self, run: &Run, result: &RunResult, text: String) -> Result<()> {
+        let documents = self.invocation.runs.documents(run);
+        for plan in result.plans.iter().flatten() {
+            let key = RecordKey::new(plan.stack.clone(), plan.region.clone());
+            documents.write_of(&StackRef::from(&key), plan).await?;
+        }
+
+        self.invocation.runs.write_text(&run.document(PLAN_TEXT), text).await?;
+        documents.write(result).await.map(drop)
+    }
+}

@@ -1,0 +1,62 @@
+//! Finds the stacks from which resources may move into a run. If the record of one is [lost](crate::revision::lost), the stack does not
+//! join the run, so its resources would be created anew.
+
+use std::collections::BTreeSet;
+
+use crate::error::Result;
+use crate::name::{Account, RecordKey, Region};
+use crate::revision::lost::LostRecord;
+use crate::run::documents::config::DeployTask;
+use crate::run::moves::mapping::Mapping;
+use crate::run::plan::RunPlan;
+use crate::stack_plan::Operation;
+
+/// Returns the regions in which a plan creates resources.
+pub fn regions_with_creates<'p>(plan: &'p RunPlan<'_>) -> BTreeSet<&'p Region> {
+    let mut regions = BTreeSet::new();
+    for stack in &plan.stacks {
+        if stack.plan().applies.iter().any(|step| step.operation == Operation::Create) {
+            regions.insert(&stack.key().region);
+        }
+    }
+    regions
+}
+
+/// Returns the stacks outside of the run from which the input moves resources into it.
+pub fn listed_sources(
+    plan: &RunPlan<'_>,
+    task: &DeployTask,
+    account: &Account,
+    region: &Region,
+) -> Result<Vec<RecordKey>> {
+    let is_in_run = |key: &RecordKey| plan.stacks.iter().any(|stack| stack.key() == key);
+
+    let mut sources = BTreeSet::new();
+    for entry in Mapping::new(&task.requests.moves, account, region)?.own {
+        let source = RecordKey::new(entry.from.stack, region.clone());
+        let target = RecordKey::new(entry.to.stack, region.clone());
+        if is_in_run(&target) && !is_in_run(&source) {
+            sources.insert(source);
+        }
+    }
+    Ok(Vec::from_iter(sources))
+}
+
+/// Returns the apps from whose stacks resources may move without being listed.
+pub fn source_apps(task: &DeployTask) -> BTreeSet<&str> {
+    if !task.requests.moves.auto {
+        return BTreeSet::new();
+    }
+    task.stacks.iter().filter_map(|stack| Some(stack.app.as_ref()?.name.as_str())).collect()
+}
+
+/// Fails with the first lost record that belongs to one of these apps.
+pub fn refuse_lost_of_apps(lost_records: &[LostRecord], apps: &BTreeSet<&str>) -> Result<()> {
+    for lost in lost_records {
+        let app = lost.last_written.as_ref().and_then(|record| record.deploy()?.app);
+        if app.is_some_and(|app| apps.contains(app.name.as_str())) {
+            return Err(lost.to_error());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,14 @@
+//! What the function `resolve` decides between its reads: what to read next, and what follows from the results. The plans themselves
+//! are made in [`crate::run::stack`] and [`crate::run::plan`]. Start at [`stored_stack`], from which the plan of each stack begins.
+
+pub mod fixed_names;
+pub mod lost_sources;
+pub mod moves;
+pub mod outdated;
+pub mod preparation;
+mod response;
+pub mod retained;
+pub mod retire;
+pub mod stored_stack;
+
+pub use self::response::{Changes, Resolved};

@@ -1,0 +1,60 @@
+//! Decides whether a run searches for [moves](crate::run::moves), and which of them it offers.
+
+use crate::error::Result;
+use crate::input::moves::MoveResources;
+use crate::references::export_state::DroppedExports;
+use crate::references::planned_stacks::PlannedStacks;
+use crate::resource_types::facts;
+use crate::run::Run;
+use crate::run::documents::config::DeployTask;
+use crate::run::moves::{Move, Mover};
+use crate::run::stack::UnplannedStack;
+use crate::safeguard::Safeguard;
+
+/// Whether a run searches even if nobody has asked for moves, so that it can offer them.
+pub const fn makes_offers(run: &Run, task: &DeployTask) -> bool {
+    run.dry_run || task.guards.stops_to_ask
+}
+
+/// Whether a run may have moves to make or to offer.
+pub fn needs_search(run: &Run, task: &DeployTask, stacks: &[UnplannedStack]) -> bool {
+    let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
+    let goes_back = stacks.iter().any(|stack| stack.rollback_resources().is_some());
+    let is_asked = task.requests.moves != MoveResources::default();
+
+    makes_offers(run, task) || is_unfinished || goes_back || is_asked
+}
+
+/// Returns the moves to offer, of those that a search has found beyond the decided ones.
+pub fn worth_offering(found: Vec<Move>) -> Vec<Move> {
+    // Within a stack, an attachment gets another logical id without harm, so nobody is asked about that alone.
+    let is_harmless =
+        |moved: &Move| moved.from.stack == moved.to.stack && facts(&moved.type_name).identity.is_attachment;
+
+    if found.iter().all(is_harmless) { Vec::new() } else { found }
+}
+
+/// Gives the stacks the records that they have after the moves so far.
+pub fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {
+    for (stack, record) in stacks.iter_mut().zip(mover.records()) {
+        stack.record.clone_from(record);
+    }
+}
+
+/// Returns the names that the stacks will export.
+pub fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
+    let mut planned_stacks = PlannedStacks::default();
+    for stack in stacks {
+        for of in stack.names()? {
+            planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter());
+        }
+    }
+    planned_stacks.check()?;
+    Ok(planned_stacks)
+}
+
+/// Returns the exports that the search for moves treats as removed. There are none, because a removed export may be retired and so
+/// stay. The final plans refuse imports of those that do not stay.
+pub fn dropped_during_search(planned_stacks: &PlannedStacks) -> DroppedExports {
+    if Safeguard::MovesReadRetiredExports.is_on() { DroppedExports::new() } else { planned_stacks.dropped() }
+}

@@ -1,0 +1,206 @@
+//! Decides what `prepare` writes and responds once the plan of a deploy is judged, and which stacks have nothing to do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::error::Result;
+use crate::name::RecordKey;
+use crate::revision::history::{Before, EntryKey};
+use crate::revision::log::LogKey;
+use crate::run::documents::assets::UnpublishedAssets;
+use crate::run::documents::config::RunConfig;
+use crate::run::documents::deploy_summary::DeploySummary;
+use crate::run::documents::done::Done;
+use crate::run::documents::history::StoredEntry;
+use crate::run::documents::result::{Outcome, StackReport, StackSummary};
+use crate::run::plan::{Certainty, Deployment, RunPlan, Verdict};
+use crate::run::steps::prepare::Prepared;
+use crate::run::steps::unchanged::UnchangedStacks;
+use crate::run::{Document as _, Run, StackRef, early, id_in_run};
+use crate::timestamp::Timestamp;
+
+/// What later steps have to know.
+#[derive(Serialize)]
+pub struct PrepareResponse {
+    /// The run, with the digests of its new documents.
+    pub run: Run,
+    /// How many resources have to be moved next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moves: Option<usize>,
+    /// The summaries of the stacks that skip all later steps.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unchanged: Vec<StackSummary>,
+    /// For each stack that needs an unchanged one, the stacks that it has to wait for instead.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needs: BTreeMap<String, BTreeSet<String>>,
+    /// Whether alarms have to be watched before anything is published.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watches: bool,
+    /// The ids of the stacks that create resources before their turn.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub early: Vec<String>,
+}
+
+impl From<Run> for PrepareResponse {
+    fn from(run: Run) -> Self {
+        Self {
+            run,
+            moves: None,
+            unchanged: Vec::new(),
+            needs: BTreeMap::new(),
+            watches: false,
+            early: Vec::new(),
+        }
+    }
+}
+
+/// What is known of a deploy when its plan has passed the verdict.
+pub struct JudgedDeploy<'c> {
+    pub plan: RunPlan<'c>,
+    pub verdict: Verdict,
+    pub unchanged: UnchangedStacks,
+    /// The time from which alarms are watched, if the run does that.
+    pub watched_since: Option<Timestamp>,
+    /// Whether the execution has the steps for early creates.
+    pub may_start_early: bool,
+}
+
+/// All that `prepare` writes for a deploy.
+pub struct Preparation {
+    pub prepared: Prepared,
+    pub unchanged: UnchangedStacks,
+    /// The entry for the log of deploys.
+    pub summary: Option<(LogKey, DeploySummary)>,
+    pub entries_of_moves: Vec<HistoryEntry>,
+    /// The unchanged stacks whose last deploy has failed. They have no commit, which would note the success.
+    pub failures_to_clear: Vec<RecordKey>,
+    early: Vec<String>,
+}
+
+pub struct HistoryEntry {
+    pub stack: RecordKey,
+    pub key: EntryKey,
+    pub entry: StoredEntry,
+}
+
+impl Preparation {
+    pub fn new(run: &Run, stacks: &[StackRef], judged: JudgedDeploy<'_>) -> Result<Self> {
+        let JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early } = judged;
+        let summary = DeploySummary::from_plan(&plan)?;
+        let entries_of_moves = entries_of_moves(&plan)?;
+
+        let mut prepared = verdict.stacks;
+        for (summary, _) in &unchanged.stacks {
+            prepared.entry(id_in_run(&summary.key())).or_default().unchanged = true;
+        }
+
+        let mut failures_to_clear = Vec::new();
+        for Deployment { stack, .. } in plan.deployments() {
+            if stack.has_failed_deploy && unchanged.result_for(stack.key()).is_some() {
+                failures_to_clear.push(stack.key().clone());
+            }
+        }
+
+        // A stack without its assets is going to fail, so that early creates would only have to be rolled back.
+        if may_start_early
+            && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME))
+        {
+            early::choose(&plan, &mut prepared)?;
+        }
+        let early =
+            prepared.iter().filter(|(_, stack)| stack.early.is_some()).map(|(id, _)| id.clone()).collect();
+
+        let staged = plan.stacks.iter().filter(|stack| stack.record().is_staged());
+        let prepared = Prepared {
+            staged: staged.map(|stack| stack.key().clone()).collect(),
+            moves: plan.moves.decided,
+            watched_since,
+            triggers: plan.guards.triggers,
+            ..Prepared::new(&run.execution, &plan.dropped, prepared)
+        };
+        Ok(Self { prepared, unchanged, summary, entries_of_moves, failures_to_clear, early })
+    }
+
+    /// `run` has the digests of the new documents.
+    pub fn into_response(self, run: Run, config: &RunConfig) -> PrepareResponse {
+        let needs = self.unchanged.bypass(&config.levels);
+
+        PrepareResponse {
+            run,
+            early: self.early,
+            watches: self.prepared.watched_since.is_some(),
+            moves: Some(self.prepared.moves.len()).filter(|count| *count > 0),
+            needs: needs.into_iter().map(|(key, needs)| (id_in_run(&key), needs)).collect(),
+            unchanged: self.unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
+        }
+    }
+}
+
+/// Returns the history entries of the deployed stacks whose resources move. Moves come before the turn of any stack, and a rollback
+/// has to find them also if that turn never comes. If it does, it writes the entry again.
+fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
+    let mut entries = Vec::new();
+    for Deployment { stack, planned } in plan.deployments() {
+        if plan.moves.involve(stack.key())
+            && let Some((key, entry)) = StoredEntry::for_turn(plan.config, stack, planned.plan())?
+            && matches!(key.before, Before::Revision(_))
+        {
+            entries.push(HistoryEntry { stack: stack.key().clone(), key, entry });
+        }
+    }
+    Ok(entries)
+}
+
+/// Whether a deployment of the plan can count as unchanged. With moves, the plans were made from records that exist only in memory.
+pub fn may_have_unchanged(plan: &RunPlan<'_>) -> bool {
+    plan.moves.decided.is_empty()
+}
+
+/// Returns the stacks that can skip their steps. `idle_commits` has the [idle commit](crate::run::steps::unchanged::idle_commit) of
+/// each deployment that has one.
+pub fn unchanged_stacks(
+    run: &Run,
+    plan: &RunPlan<'_>,
+    stacks: &[StackRef],
+    mut idle_commits: BTreeMap<RecordKey, (StackSummary, StackReport)>,
+) -> UnchangedStacks {
+    let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
+    for (key, warning) in &plan.left_alone {
+        let report = StackReport { warnings: Vec::from_iter(warning.clone()), ..StackReport::default() };
+        unchanged.stacks.push((StackSummary::new(key, Outcome::Unchanged), report));
+    }
+
+    if !may_have_unchanged(plan) {
+        return unchanged;
+    }
+
+    let stacks: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
+
+    // A stack is certain to be unchanged only if no stack before it may give it another value.
+    let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
+    for (Deployment { stack, planned }, given) in plan.deployments().zip(stacks) {
+        // Only its turn reports that the assets of a stack could not be published, and what its recovery has found.
+        let has_report = given.documents.contains_key(UnpublishedAssets::NAME) || Done::count(given) > 0;
+        let idle = if has_report { None } else { idle_commits.remove(stack.key()) };
+        if certainty.add(stack, planned, idle.is_some()) {
+            unchanged.stacks.extend(idle);
+        }
+    }
+
+    for (summary, report) in &mut unchanged.stacks {
+        report.warnings.extend(plan.moves.notes(&summary.key()));
+    }
+    unchanged
+}
+
+/// Returns the stacks of a run without the unchanged ones. These get no turn and keep their imports, so the handshake treats them as
+/// outside of the run.
+pub fn stacks_with_turns(config: &RunConfig, prepared: Option<&Prepared>) -> Vec<RecordKey> {
+    let mut stacks = config.stacks();
+
+    if let Some(prepared) = prepared {
+        stacks.retain(|key| !prepared.for_stack(key).unchanged);
+    }
+    stacks
+}

@@ -1,0 +1,67 @@
+//! Finds the resources that have left the records, and that a plan may reuse or leave behind.
+
+use crate::address::ResourceAddress;
+use crate::name::ResourceType;
+use crate::revision::history::EntryKey;
+use crate::run::documents::history::StoredEntry;
+use crate::run::stack::UnplannedStack;
+use crate::stack_plan::Plan;
+use crate::stack_plan::rollback::retained::{
+    RetainedResources, WantedName, is_on_record, predecessors, retained_under,
+};
+use crate::state::Record;
+
+/// The creates of a plan for which the stack may have retained a resource.
+pub struct RetainedSearch<'p> {
+    record: &'p Record,
+    names: Vec<WantedName<'p>>,
+    new_stores: Vec<(&'p ResourceAddress, &'p ResourceType)>,
+    /// The stores that a failed deploy has retained, and that the plan would use.
+    pub unused: RetainedResources,
+}
+
+/// What the history says that a stack has retained. It may have been deleted or taken over since.
+pub struct RetainedCandidates {
+    /// The resources that have the names which the plan needs.
+    pub under_names: RetainedResources,
+    /// The stores whose places new ones would take.
+    pub predecessors: RetainedResources,
+}
+
+impl<'p> RetainedSearch<'p> {
+    pub fn new(stack: &'p UnplannedStack, plan: &'p Plan) -> Self {
+        let record = &stack.record;
+        let mut search = Self {
+            record,
+            names: plan.retained_names(record),
+            new_stores: Vec::new(),
+            unused: RetainedResources::new(),
+        };
+
+        // A rollback knows by itself which resources return.
+        if stack.rollback_resources().is_none() {
+            search.unused = plan.unused_stores(record);
+            search.new_stores = plan.new_stores();
+        }
+        search
+    }
+
+    /// Whether the plan has such a create.
+    pub fn needs_history(&self) -> bool {
+        !self.names.is_empty() || !self.new_stores.is_empty() || !self.unused.is_empty()
+    }
+
+    pub fn candidates(&self, entries: &[(EntryKey, StoredEntry)]) -> RetainedCandidates {
+        let mut retained: Vec<_> =
+            entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
+        retained.retain(|earlier| !is_on_record(self.record, earlier.state));
+
+        let mut stores = self.new_stores.clone();
+        stores.extend(self.unused.iter().map(|(address, state)| (address, state.type_name())));
+
+        RetainedCandidates {
+            under_names: retained_under(&self.names, &retained),
+            predecessors: predecessors(&stores, &retained),
+        }
+    }
+}
