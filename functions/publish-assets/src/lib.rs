@@ -29,13 +29,13 @@ use cdkd_aws::edge::large_runs::with_wave_queue;
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_aws::{Invocation, settings, system};
-use cdkd_core::assets::collect::{Destination, denied};
+use cdkd_core::assets::collect::{Destination, denied, missing_storage};
 use cdkd_core::error::Kind;
 use cdkd_core::garbage::marks::PublishAgain;
 use cdkd_core::name::Region;
 use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets, together};
 use cdkd_core::run::{Run, StackRef};
-use cdkd_core::{Code, Error, NextCommand, Result};
+use cdkd_core::{Code, Error, Result};
 use images::Images;
 use index::PublishedIndex;
 use serde::{Deserialize, Serialize};
@@ -308,15 +308,7 @@ impl<'a> Publishing<'a> {
         let account = self.invocation.settings.account.as_str();
         match refusal {
             Refusal::Denied { permission, said } => denied(to, permission, &said, account),
-            Refusal::NoStorage => Error::new(
-                Code::BucketUnavailable,
-                format!(
-                    "asset `{}` could not be published: {} `{}` does not exist",
-                    to.asset, to.kind, to.storage
-                ),
-            )
-            .hint(how_to_create_storage(to, account))
-            .detail(to.kind, to.storage),
+            Refusal::NoStorage => missing_storage(to, account),
             Refusal::Other(error) => error.detail("asset", to.asset),
         }
     }
@@ -342,24 +334,4 @@ fn distinct<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
         }
     }
     found.into_iter().map(|error| Error::clone(error)).collect()
-}
-
-/// Says how to create a missing bucket or repository. A default name tells who creates it, and ends with its region.
-fn how_to_create_storage(to: Destination<'_>, account: &str) -> String {
-    let region = to.storage.split_once(&format!("-{account}-")).map(|(_, region)| region);
-    match region {
-        Some(region) if to.storage.starts_with("cdkd-") => {
-            format!(
-                "create cdkd's asset storage with {}, and deploy again",
-                NextCommand::bootstrap(Some(region))
-            )
-        }
-        Some(region) if to.storage.starts_with("cdk-") => {
-            format!("create the {} with `cdk bootstrap aws://{account}/{region}`, and deploy again", to.kind)
-        }
-        _ => format!(
-            "create the {}, or correct its name in the synthesizer of the stack; then deploy again",
-            to.kind
-        ),
-    }
 }

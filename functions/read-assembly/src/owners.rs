@@ -7,6 +7,7 @@ use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
+use cdkd_core::name::RecordKey;
 use cdkd_core::run::adoption::survey::how_to_roll_back;
 use cdkd_core::run::selection::Records;
 use cdkd_core::state::Record;
@@ -40,18 +41,34 @@ pub(crate) async fn stacks_of_cloudformation(
             Err(_) => Ok(None),
         }
     });
-    let found = try_concurrently(IN_FLIGHT, checks).await?;
-    let errors = found.into_iter().flatten().map(|key| {
-        let name = &key.stack;
-        let message = format!("CloudFormation has deployed {key}, so deploying it with cdkd would create all of its resources a second time");
-        let hint = format!(
-            "adopt the stack first: {}. To leave it in CloudFormation, name the other stacks and add `--exclusively`; {}",
-            NextCommand::adopt([key]),
-            how_to_roll_back([name.as_str()], key.region.as_str())
+    let found: Vec<&RecordKey> = try_concurrently(IN_FLIGHT, checks).await?.into_iter().flatten().collect();
+
+    let mut errors = Vec::new();
+    for key in &found {
+        // The next deploy would be refused for the other stacks, so the command names all that one adoption can take.
+        let adopt = NextCommand::adopt(found.iter().copied().filter(|other| other.region == key.region));
+        let is_being_adopted = invocation.cloudformation.is_being_adopted(key).await.unwrap_or(false);
+        let hint = if is_being_adopted {
+            format!(
+                "finish its adoption with {adopt}; {}",
+                how_to_roll_back([key.stack.as_str()], key.region.as_str())
+            )
+        } else {
+            format!(
+                "adopt the stack first: {adopt}. To leave it in CloudFormation, name the other stacks and add `--exclusively`"
+            )
+        };
+
+        let message = format!(
+            "CloudFormation has deployed {key}, so deploying it with cdkd would create all of its resources a second time"
         );
-        Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
-    });
-    Ok(errors.collect())
+        errors.push(
+            Error::new(Code::DeployedByCloudFormation, message)
+                .hint(hint)
+                .detail("stack", key.stack.as_str()),
+        );
+    }
+    Ok(errors)
 }
 
 /// Refuses existing resources that belong to another stack, of cdkd or of CloudFormation.

@@ -20,7 +20,7 @@ use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::extract::UnindexedRecord;
 use cdkd_core::references::index::Index;
 use cdkd_core::render::notice::Notice;
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Code, Error, NextCommand, Result};
 use serde_json::{Value, json};
 
 /// How many records are in memory at once while missing entries of the index are filled in.
@@ -96,8 +96,9 @@ async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation)
             tracing::warn!(
                 error = error.message(),
                 stack = root.stack.as_str(),
-                "the state of this stack is lost, and the notification about it could not be sent; `cdkdctl status` \
-                 says how to restore it"
+                "the state of this stack is lost, and the notification about it could not be sent; {} \
+                 says how to restore it",
+                NextCommand::status()
             );
         }
     }

@@ -14,7 +14,7 @@ use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::clean::SecretVersions;
 use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
 use cdkd_core::scrub::{record, template};
-use cdkd_core::text::quoted;
+
 use cdkd_core::value::Secret;
 use cdkd_core::{Code, Error, NextCommand, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -303,16 +303,11 @@ pub(crate) fn parsed(
                 .hint(repair_hint(key));
         };
 
-        let delete = format!(
-            "aws s3api delete-object --bucket STATE-BUCKET --key {} --version-id {}",
-            quoted(key),
-            quoted(version)
-        );
-        let message = format!(
-            "the earlier version `{version}` of the state file `{key}` is damaged ({error}); delete it with `{delete}`"
-        );
-        Error::new(Code::InvalidState, message).hint("that version cannot be scanned, and may contain secrets; in the command, \
-            replace STATE-BUCKET with cdkd's state bucket")
+        let message = format!("the earlier version `{version}` of the state file `{key}` is damaged: {error}");
+        Error::new(Code::InvalidState, message).hint(format!(
+            "that version cannot be scanned, and may contain secrets; delete it from the state bucket, which {} names",
+            NextCommand::state_info()
+        ))
     })
 }
 
@@ -325,7 +320,7 @@ fn repair_hint(object_key: &str) -> String {
     };
     match stack {
         Some(stack) => format!(
-            "restore the state with {}, or delete the file if the stack is gone",
+            "restore the state with {} if the state bucket has an earlier version, or delete the file if the stack is gone",
             NextCommand::restore_state(&stack)
         ),
         None => "restore an earlier version of the object, or delete it if the stack is gone".to_owned(),

@@ -5,6 +5,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::parse_payload;
 use cdkd_aws::references::View;
 use cdkd_core::name::RecordKey;
+use cdkd_core::references::dependents::Dependents;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::readers::Downstream;
@@ -108,22 +109,28 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
     }
-    found.refuse(key).map_err(|error| {
-        if run.operation == RunOperation::Deploy { with_hint_of_leftovers(error) } else { error }
-    })
+    let Err(error) = found.refuse(key) else { return Ok(()) };
+    if run.operation == RunOperation::Deploy {
+        return Err(with_hint_of_leftovers(invocation, error, &found).await);
+    }
+    Err(error)
 }
 
 /// The run has deployed its consumers by now. So one of them may hold the old value only in a resource that it could not delete.
-fn with_hint_of_leftovers(error: Error) -> Error {
-    let others = error.hint_text().unwrap_or_default().to_owned();
-    let consumer = error.details().get("consumers").and_then(|consumers| {
-        RecordKey::parse(consumers[0]["stack"].as_str()?, consumers[0]["region"].as_str()?).ok()
-    });
-    let Some(consumer) = consumer else { return error };
+async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, found: &Dependents) -> Error {
+    let Some(first) = found.dependents.first() else { return error };
+    let consumer = lock_of(&first.consumer.key);
+    let Ok(tree) = invocation.state.records().tree(&consumer, &[]).await else { return error };
+    let Some(record) = tree.merged() else { return error };
 
-    let release = NextCommand::release_resource(&consumer, "PHYSICAL_ID");
+    let mut pending = record.pending_resources();
+    let Some((address, state)) = pending.find(|(_, state)| state.failed_delete().is_some()) else {
+        return error;
+    };
+
+    let others = error.hint_text().unwrap_or_default().to_owned();
+    let release = NextCommand::release_resource(&consumer, state.id());
     error.hint(format!(
-        "if {consumer} has an old resource whose delete keeps failing, leave that resource in AWS with {release}, and deploy \
-         again. Otherwise {others}"
+        "{consumer} could not delete `{address}`; if only that resource uses the value, leave it in AWS with {release}, and deploy again. Otherwise {others}"
     ))
 }

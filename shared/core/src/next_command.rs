@@ -1,18 +1,24 @@
 //! The commands of `cdkdctl` that hints and warnings tell a person to run.
 //!
 //! Each has a constructor here, so that it is quoted for a shell and names its stacks and their region. A test of `cdkdctl` gives all
-//! of them to its parser.
+//! of them to its parser. None has a placeholder: where only the person knows a value, the hint names the flag instead.
+
+mod printed;
 
 use std::collections::BTreeSet;
 use std::fmt;
 
+pub use self::printed::{PrintedCommand, split_words};
 use crate::name::RecordKey;
 use crate::text::quoted;
+
+const PROGRAM: &str = "cdkdctl";
 
 /// A command to run next. It is displayed between backticks, for use in a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct NextCommand {
+    /// This is empty for a command that is [repeated](Self::as_typed).
     subcommand: &'static str,
     /// The stacks, or the run or folder that the command is about.
     arguments: Vec<String>,
@@ -36,26 +42,50 @@ impl NextCommand {
         Self::new("adopt").with_names(names, Some(region))
     }
 
+    /// Repeats a command line, which is given without the name of the program.
+    pub fn as_typed<'w>(words: impl IntoIterator<Item = &'w str>) -> Self {
+        Self::new("").with_arguments(words)
+    }
+
     /// Creates the storage of a region, or else of the installation's region.
     pub fn bootstrap(region: Option<&str>) -> Self {
         Self::new("bootstrap").with_arguments(region)
-    }
-
-    pub fn bootstrap_with_bucket(region: &str, bucket: &str) -> Self {
-        Self::bootstrap(Some(region)).with_option("--asset-bucket", bucket)
     }
 
     pub fn destroy_bootstrap(region: &str) -> Self {
         Self::bootstrap(Some(region)).with_switch("--destroy")
     }
 
-    /// Cancels a run, which is given by its name or the ARN of its execution. Without one, the only run in progress is meant.
-    pub fn cancel(run: Option<&str>) -> Self {
-        Self::new("cancel").with_arguments(run.map(run_name))
+    /// Cancels a run, which is given by its name or the ARN of its execution.
+    pub fn cancel(run: &str) -> Self {
+        Self::new("cancel").with_arguments([run_name(run)])
     }
 
     pub fn deploy() -> Self {
         Self::new("deploy")
+    }
+
+    /// Gives a command the folder of an app, or names and patterns of its stacks.
+    pub fn with_app_arguments<'a>(self, arguments: impl IntoIterator<Item = &'a str>) -> Self {
+        self.with_arguments(arguments)
+    }
+
+    /// Gives a command the program or the assembly of its app.
+    pub fn with_app(self, app: &str) -> Self {
+        self.with_option("--app", app)
+    }
+
+    pub fn with_context(self, assignment: &str) -> Self {
+        self.with_option("--context", assignment)
+    }
+
+    pub fn in_region(self, region: &str) -> Self {
+        Self { region: Some(region.to_owned()), ..self }
+    }
+
+    /// Lets a deploy keep the resources that have only got another name or stack.
+    pub fn finding_moves(self) -> Self {
+        self.with_option("--moves", "auto")
     }
 
     /// Lets a command carry out a saved plan.
@@ -102,6 +132,15 @@ impl NextCommand {
         Self::new("explain").with_arguments([code])
     }
 
+    pub fn gc() -> Self {
+        Self::new("gc")
+    }
+
+    /// Shows how to use a subcommand whose arguments only the person knows.
+    pub fn help(subcommand: &'static str) -> Self {
+        Self::new(subcommand).with_switch("--help")
+    }
+
     pub fn history<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>) -> Self {
         Self::new("history").with_stacks(stacks)
     }
@@ -125,11 +164,6 @@ impl NextCommand {
 
     pub fn list() -> Self {
         Self::new("list")
-    }
-
-    /// Runs a command in the environment of a function or task. Only the person knows which.
-    pub fn local_exec() -> Self {
-        Self::new("local exec").with_arguments(["PATH", "--", "COMMAND"])
     }
 
     /// Shows a run, which is given by its name or the ARN of its execution.
@@ -209,6 +243,10 @@ impl NextCommand {
         Self::restore_state(stack).with_switch("--accept")
     }
 
+    pub fn state_info() -> Self {
+        Self::new("state info")
+    }
+
     pub fn status() -> Self {
         Self::new("status")
     }
@@ -275,7 +313,8 @@ impl NextCommand {
 
     /// Returns the command as it is typed into a shell, without backticks.
     pub fn line(&self) -> String {
-        let mut words = vec!["cdkdctl".to_owned(), self.subcommand.to_owned()];
+        let mut words = vec![PROGRAM.to_owned()];
+        words.extend(self.subcommand.split_whitespace().map(str::to_owned));
         words.extend(self.arguments.iter().map(|argument| shell_word(argument)));
         if let Some(region) = &self.region {
             words.push(format!("--region {}", shell_word(region)));

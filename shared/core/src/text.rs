@@ -37,12 +37,36 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().map(shown).collect())
 }
 
-/// Returns how a text is broken into lines: only at spaces.
+/// Returns how a text is broken into lines: only at spaces, and not within a command, which could not be copied then.
 pub fn between_words(width: usize) -> textwrap::Options<'static> {
     textwrap::Options::new(width)
         .break_words(false)
-        .word_separator(textwrap::WordSeparator::AsciiSpace)
+        .word_separator(textwrap::WordSeparator::Custom(words_and_commands))
         .word_splitter(textwrap::WordSplitter::NoHyphenation)
+}
+
+/// Splits a line at its spaces, and takes each command between backticks as one word.
+fn words_and_commands(line: &str) -> Box<dyn Iterator<Item = textwrap::core::Word<'_>> + '_> {
+    let mut words = Vec::new();
+    let mut start = 0;
+    let mut end = 0;
+
+    for word in textwrap::WordSeparator::AsciiSpace.find_words(line) {
+        end += word.word.len() + word.whitespace.len();
+        if end == line.len() || !ends_within_command(&line[start..end]) {
+            words.push(textwrap::core::Word::from(&line[start..end]));
+            start = end;
+        }
+    }
+    Box::new(words.into_iter())
+}
+
+fn ends_within_command(text: &str) -> bool {
+    let Some((_, code)) = text.split_once('`') else { return false };
+    let Some((program, _)) = code.split_once(' ') else { return false };
+
+    let is_command = ["cdkdctl", "aws"].contains(&program) || program.starts_with("AWS_REGION=");
+    is_command && !code.contains('`')
 }
 
 /// Adds a text in lines of 80 characters. A word that is longer has a line of its own.
@@ -123,4 +147,20 @@ pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
     let shown: Vec<&str> = shown.iter().map(AsRef::as_ref).collect();
 
     if more.is_empty() { shown.join(", ") } else { format!("{} and {} more", shown.join(", "), more.len()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_stays_on_one_line() {
+        let text =
+            "so run `cdkdctl destroy Api --region eu-west-1`, or keep `Api` and `a b c d e f g h i j k`";
+        let lines = textwrap::wrap(text, between_words(20));
+
+        assert_eq!(lines[..2], ["so run", "`cdkdctl destroy Api --region eu-west-1`,"]);
+        assert!(lines[2..].iter().all(|line| line.len() <= 20), "{lines:?}");
+        assert_eq!(lines.join(" "), text);
+    }
 }

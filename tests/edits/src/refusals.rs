@@ -1,5 +1,7 @@
 //! Decides whether a deploy was rightly refused, and what its hint tells the team to do.
 
+use cdkd_core::next_command::{PrintedCommand, split_words};
+
 use crate::Result;
 use crate::history::Commit;
 
@@ -29,10 +31,11 @@ pub fn remedy(output: &str, commit: &Commit, may_lose_data: bool) -> Result<Reme
 /// Returns what the hint of an error suggests between backticks, if it begins with these words.
 fn suggestion(error: &str, start: &str) -> Result<Remedy> {
     let hint = error.split_once("hint: ").map(|(_, hint)| hint).unwrap_or_default();
-    let found = hint.split('`').skip(1).step_by(2).find(|suggested| suggested.starts_with(start));
-    let found = found.ok_or_else(|| format!("the hint does not suggest `{start}`"))?;
-    let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-    Ok(found
-        .strip_prefix("cdkdctl ")
-        .map_or_else(|| Remedy::Add(words(found)), |rest| Remedy::Run(words(rest))))
+    if let Some(command) = PrintedCommand::find(hint, start) {
+        return Ok(Remedy::Run(command.arguments));
+    }
+
+    let flags = hint.split('`').skip(1).step_by(2).find(|suggested| suggested.starts_with(start));
+    let flags = flags.ok_or_else(|| format!("the hint does not suggest `{start}`"))?;
+    Ok(Remedy::Add(split_words(flags)))
 }

@@ -65,7 +65,8 @@ impl Reader {
         let found = each(names, |wanted| async move {
             let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
             let found = system::timeout(limit.saturating_sub(system::since(begun)), read).await;
-            matches!(found, Ok(Ok(Some(_)))).then(|| wanted.taken(key))
+            let Ok(Ok(Some(model))) = found else { return None };
+            Some(wanted.taken(key, &model))
         });
         let taken: Vec<Error> = found.await.into_iter().flatten().collect();
 

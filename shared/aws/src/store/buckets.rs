@@ -364,9 +364,8 @@ impl<'a> Bucket<'a> {
                     .to_owned()
             }
             Purpose::Assets => format!(
-                "choose another name with {}, after {} if the region already has asset storage. If the bucket is yours after all, \
-                 allow cdkd `s3:ListBucket` on it",
-                NextCommand::bootstrap_with_bucket(self.region.as_str(), "NAME"),
+                "choose another name with `--asset-bucket`, after {} if the region already has asset storage. If the bucket is yours \
+                 after all, allow cdkd `s3:ListBucket` on it",
                 NextCommand::destroy_bootstrap(self.region.as_str())
             ),
         };

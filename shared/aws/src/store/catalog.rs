@@ -215,7 +215,11 @@ impl CatalogStore {
     /// Reads what a record says about references, with its `ETag`. If somebody has put another record in its place, the one that
     /// cdkd has written last counts, because that says what is deployed. There is no `ETag` then.
     async fn read_extract(&self, key: &RecordKey) -> Result<Option<(Option<String>, RecordReferences)>> {
-        let Some(loaded) = self.state.other_records().read(key).await? else { return Ok(None) };
+        let loaded = match self.state.other_records().read(key).await {
+            Ok(Some(loaded)) => loaded,
+            Ok(None) => return Ok(None),
+            Err(error) => return Err(Box::pin(self.state.lost_records().with_remedy(key, error)).await),
+        };
         if !loaded.is_doubtful {
             return Ok(Some((loaded.etag, RecordReferences::from_record(&loaded.record))));
         }

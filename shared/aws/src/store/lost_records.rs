@@ -168,9 +168,11 @@ impl<'a> LostRecords<'a> {
         key: &RecordKey,
         read: Result<Option<Loaded>>,
     ) -> Result<Option<Loaded>> {
-        if !read.as_ref().is_ok_and(|found| found.as_ref().is_some_and(|loaded| loaded.is_doubtful)) {
-            return read;
-        }
+        let read = match read {
+            Ok(Some(loaded)) if loaded.is_doubtful => Ok(Some(loaded)),
+            Ok(found) => return Ok(found),
+            Err(error) => return Err(self.with_remedy(key, error).await),
+        };
 
         match self.versions(key).await {
             Ok(versions) => {
@@ -179,6 +181,20 @@ impl<'a> LostRecords<'a> {
             // The functions that only select stacks may not list versions.
             Err(error) if error.code() == Code::BucketUnavailable => read,
             Err(error) => Err(error),
+        }
+    }
+
+    /// Gives the error for a damaged record the hint that fits the versions which are left of it.
+    pub(crate) async fn with_remedy(self, key: &RecordKey, error: Error) -> Error {
+        if error.code() != Code::InvalidState {
+            return error;
+        }
+
+        // The functions that only select stacks may not list versions.
+        let Ok(versions) = self.versions(key).await else { return error };
+        match lost::examine(key, versions, Evidence::None) {
+            Some(lost) => error.hint(lost.hint()),
+            None => error,
         }
     }
 

@@ -37,6 +37,9 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
         && sdk.region().is_none()
     {
         sdk = sdk.into_builder().region(Region::new(region.to_owned())).build();
+        if config.is_only_for_this_command("region") {
+            config.fallback_region.get_or_init(|| region.to_owned());
+        }
     }
     if let Some(role) = config.role_arn.as_ref()
         && sdk.region().is_some()

@@ -219,7 +219,8 @@ impl<'c> ReleasedStack<'c> {
              original template back: {}",
             changed.join(", ")
         );
-        Err(refused(message).hint("finish the adoption with `cdkdctl adopt`, and run this command again"))
+        let adopt = NextCommand::adopt_named([self.name.as_str()], self.region.as_str());
+        Err(refused(message).hint(format!("finish the adoption with {adopt}, and run this command again")))
     }
 }
 

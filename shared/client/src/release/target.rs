@@ -1,6 +1,7 @@
 //! Checks the stack of CloudFormation that is to import the resources, and imports them into it.
 
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
+use cdkd_core::NextCommand;
 use cdkd_core::assembly::stack_policy::DENY_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::unadopted::UnadoptedResources;
@@ -64,8 +65,10 @@ impl Target<'_> {
             "the stack cannot be released, because CloudFormation already has another stack {stack}"
         ));
         if is_being_adopted(&self.template) {
-            return Err(error
-                .hint("its adoption is almost finished; run `cdkdctl adopt` again, and then this command"));
+            let adopt = NextCommand::adopt([&plan.key]);
+            return Err(
+                error.hint(format!("its adoption is not finished; run {adopt}, and then this command"))
+            );
         }
         Err(error
             .hint("check that nothing uses that CloudFormation stack, delete it, and run this command again"))

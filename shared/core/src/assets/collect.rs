@@ -13,6 +13,7 @@ use crate::arn::Arn;
 use crate::assembly::manifests::asset_manifest::{AssetManifest, FileSource, Packaging};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::Account;
+use crate::next_command::NextCommand;
 
 /// A file or folder of the assembly, and the object as which it is published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -157,6 +158,26 @@ impl File {
             role_account: self.role_account.as_deref(),
         }
     }
+}
+
+/// Creates the error for a destination that does not exist. `account` is the account of cdkd.
+pub fn missing_storage(to: Destination<'_>, account: &str) -> Error {
+    let Destination { asset, kind, storage, .. } = to;
+
+    // The names that CDK and cdkd choose end with the account and the region.
+    let hint = match storage.rsplit_once(&format!("-{account}-")) {
+        Some((start, region)) if start.starts_with("cdkd-") => {
+            format!("create it again with {}", NextCommand::bootstrap(Some(region)))
+        }
+        Some((start, region)) if start.starts_with("cdk-") => format!(
+            "create cdkd's asset storage with {}; or, to use the storage of CDK, run `cdk bootstrap aws://{account}/{region}`",
+            NextCommand::bootstrap(Some(region))
+        ),
+        _ => format!("create that {kind}, or name another in the synthesizer of the stack"),
+    };
+
+    let message = format!("asset `{asset}` could not be published: {kind} `{storage}` does not exist");
+    Error::new(Code::BucketUnavailable, message).hint(hint).detail(kind, storage)
 }
 
 /// Creates the error for a destination to which AWS denies access. It says which permission is missing, and

@@ -182,7 +182,7 @@ impl Engine<'_> {
 
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     format!(
-        "{} of `{address}` is treated as unchanged, because `cdkdctl scrub` may have replaced its stored \
+        "{} of `{address}` is treated as unchanged, because a secret scan (scrub) may have replaced its stored \
          value with a reference to a secret. If you did change this value in the app, change the \
          resource once more to apply it",
         name_values(&[pointer.to_owned()])

@@ -64,8 +64,8 @@ fn unresolved(property: &str, value: &Node) -> Error {
 
 fn unsupported(what: &str) -> Error {
     Error::new(Code::InvalidInput, format!("`{what}` is not supported in a local run")).hint(format!(
-        "start the code yourself with {}, which sets the same environment variables",
-        NextCommand::local_exec()
+        "start the code yourself with the same environment variables, as {} describes",
+        NextCommand::help("local exec")
     ))
 }
 

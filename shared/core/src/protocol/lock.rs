@@ -373,10 +373,7 @@ impl Machine for ForceUnlock {
                 Some(lock) if liveness == Liveness::Ended || is_given_up(lock, liveness, now) => {
                     self.fence(now)
                 }
-                Some(lock) => Next::failed(lock.refusal(&self.key).hint(format!(
-                    "that execution may still be running; stop it first with {}",
-                    NextCommand::cancel(lock.execution())
-                ))),
+                Some(lock) => Next::failed(lock.refusal(&self.key)),
                 None => Next::failed(out_of_step()),
             },
             (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {

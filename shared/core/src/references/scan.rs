@@ -346,12 +346,7 @@ pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, cause: &Error) -
 pub(crate) fn repair_hint(key: &RecordKey, cause: &Error) -> String {
     match cause.hint_text() {
         Some(hint) => format!("{hint}. Then run this command again"),
-        None => {
-            format!(
-                "repair the state of that stack with {}, and run this command again",
-                NextCommand::restore_state(key)
-            )
-        }
+        None => format!("correct the state file of {key} in the state bucket, and run this command again"),
     }
 }
 

@@ -82,7 +82,7 @@ impl Notice {
         let title = cut(&format!("The state record of {} is lost", key.stack), TITLE);
         let facts =
             format!("cdkd refuses to deploy or destroy the stack, because {}.", lost.loss.describe(key));
-        let step = lost.loss.hint(key);
+        let step = lost.hint();
         let chat = json!({
             "version": "1.0",
             "source": "custom",

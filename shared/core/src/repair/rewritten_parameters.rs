@@ -35,7 +35,7 @@ pub fn with_original_parameters(
             inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
         let is_given = given.run.contains_key(name) || given.manifest.contains_key(name);
         if is_declared_plain && !is_given && has_gaps(value) {
-            *value = original_value(name, value, deployed, &template)?;
+            *value = original_value(&inputs.template.stack, name, value, deployed, &template)?;
         }
     }
 
@@ -48,7 +48,13 @@ fn has_gaps(value: &Value) -> bool {
     json::strings(value).any(|text| Pattern::new(text).gaps() > 0)
 }
 
-fn original_value(name: &str, recorded: &Value, deployed: &Revision, template: &Value) -> Result<Value> {
+fn original_value(
+    stack: &str,
+    name: &str,
+    recorded: &Value,
+    deployed: &Revision,
+    template: &Value,
+) -> Result<Value> {
     // That scrub has left short words in the revision.
     if let Some(value) = deployed.parameters.get(name).filter(|value| !has_gaps(value)) {
         return Ok(value.clone());
@@ -76,7 +82,7 @@ fn original_value(name: &str, recorded: &Value, deployed: &Revision, template: &
             "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
                  value may have been masked as a secret"
         );
-        let hint = format!("pass the value in this deploy, with `--parameters STACK:{name}=VALUE`");
+        let hint = format!("pass the value in this deploy, with `--parameters {stack}:{name}=VALUE`");
         return Err(Error::new(Code::InvalidParameter, message).hint(hint));
     }
     Ok(recorded.clone())
@@ -97,7 +103,7 @@ mod tests {
             let mut deployed = Revision::default();
             deployed.parameters.insert("Stage".to_owned(), in_revision.clone());
             deployed.templates.insert(StackPath::ROOT, template("IsProd", in_revision));
-            original_value("Stage", &reference, &deployed, app).map_err(|error| error.code())
+            original_value("Api", "Stage", &reference, &deployed, app).map_err(|error| error.code())
         };
 
         assert_eq!(healed(&json!("prod"), &template("IsProd", &json!("prod"))), Ok(json!("prod")));

@@ -44,8 +44,8 @@ impl Loss {
         format!("the state record of {key} {problem}")
     }
 
-    /// Returns the commands with which a person goes on.
-    pub fn hint(self, key: &RecordKey) -> String {
+    /// Returns the commands with which a person goes on, if the bucket still has a version to restore.
+    pub(crate) fn hint_to_restore(self, key: &RecordKey) -> String {
         let restore =
             format!("{} restores the last version that cdkd wrote", NextCommand::restore_state(key));
         match self {
@@ -58,6 +58,21 @@ impl Loss {
             }
         }
     }
+
+    /// Returns the command with which a person goes on if no version is left to restore.
+    pub(crate) fn hint_to_accept(self, key: &RecordKey) -> String {
+        let accept = NextCommand::accept_state(key);
+        let without_copy = match self {
+            Self::Missing => format!("to let cdkd forget the stack, run {accept}"),
+            Self::Damaged => {
+                format!("to let cdkd forget the stack, delete the record from the bucket, and run {accept}")
+            }
+            Self::OfAnotherStack | Self::Older => format!("to keep the current record, run {accept}"),
+        };
+        format!(
+            "the state bucket has no version of the record to restore, so only a backup can bring it back; {without_copy}"
+        )
+    }
 }
 
 /// How [`without_state_bucket`] begins, also in earlier versions of cdkd.
@@ -66,9 +81,8 @@ pub const STATE_BUCKET_DELETED: &str = "if the state bucket was deleted";
 /// Says what to do if the state bucket does not exist.
 pub fn without_state_bucket() -> String {
     format!(
-        "{STATE_BUCKET_DELETED}, switch to a backup of it with {}; otherwise {} creates an empty one, and each deploy then \
+        "{STATE_BUCKET_DELETED}, set the installation's parameter `StateBucket` to a backup of it; otherwise {} creates an empty one, and each deploy then \
          creates all resources of its stacks a second time",
-        NextCommand::install().with_parameter("StateBucket", "COPY"),
         NextCommand::bootstrap(None)
     )
 }
@@ -104,22 +118,12 @@ impl LostRecord {
     }
 
     /// Says how to go on, which depends on whether the bucket still has a version to restore.
-    pub(crate) fn hint(&self) -> String {
+    pub fn hint(&self) -> String {
         if self.last_written.is_some() {
-            return self.loss.hint(&self.key);
+            self.loss.hint_to_restore(&self.key)
+        } else {
+            self.loss.hint_to_accept(&self.key)
         }
-
-        let accept = NextCommand::accept_state(&self.key);
-        let without_copy = match self.loss {
-            Loss::Missing => format!("to let cdkd forget the stack, run {accept}"),
-            Loss::Damaged => {
-                format!("to let cdkd forget the stack, delete the record from the bucket, and run {accept}")
-            }
-            Loss::OfAnotherStack | Loss::Older => format!("to keep the current record, run {accept}"),
-        };
-        format!(
-            "the state bucket has no version of the record to restore, so only a backup can bring it back; {without_copy}"
-        )
     }
 
     /// Returns the record that the bucket has now, if that can be read.

@@ -16,18 +16,29 @@ pub struct LossReport {
     #[serde(flatten)]
     pub key: RecordKey,
     pub problem: Loss,
+    /// Whether the state bucket lacks a version to restore. Earlier installations do not say.
+    #[serde(default, rename = "noVersionLeft", skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_version_left: bool,
 }
 
 impl From<&LostRecord> for LossReport {
     fn from(lost: &LostRecord) -> Self {
-        Self { key: lost.key.clone(), problem: lost.loss }
+        Self { key: lost.key.clone(), problem: lost.loss, has_no_version_left: lost.last_written.is_none() }
     }
 }
 
 impl LossReport {
     /// Returns the problem with its remedy.
     pub fn text(&self) -> String {
-        format!("{}: {}", self.problem.describe(&self.key), self.problem.hint(&self.key))
+        format!("{}: {}", self.problem.describe(&self.key), self.hint())
+    }
+
+    pub fn hint(&self) -> String {
+        if self.has_no_version_left {
+            self.problem.hint_to_accept(&self.key)
+        } else {
+            self.problem.hint_to_restore(&self.key)
+        }
     }
 }
 

@@ -284,7 +284,7 @@ fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
             return unreadable.into_error(&format!("cdkd's working file `{key}` in S3"), "");
         };
         Error::new(Code::InvalidState, format!("cdkd's working file `{key}` in S3 cannot be parsed: {error}"))
-            .hint("run the command again; this can happen if cdkd is upgraded during a deploy")
+            .hint("run the command again")
     })
 }
 

@@ -166,9 +166,13 @@ impl Lock {
         let since = self.since();
         let owner = self.execution().unwrap_or_else(|| self.owner());
         let hint = match self.execution() {
+            // Only a deploy or a destroy can be cancelled.
+            Some(_) if !matches!(self.operation(), Some("deploy" | "destroy")) => {
+                "wait for that execution; the lock is released as soon as it ends".to_owned()
+            }
             Some(execution) => format!(
                 "wait for that execution, or stop it with {}; the lock is released as soon as the execution ends",
-                NextCommand::cancel(Some(execution))
+                NextCommand::cancel(execution)
             ),
             None => format!(
                 "another tool that shares cdkd's state has the lock; wait for that tool. If you are sure \

@@ -309,7 +309,7 @@ impl Record {
         let invalid = |problem: String| {
             Error::new(Code::InvalidState, format!("the state file of {key} is damaged: it {problem}"))
                 .hint(format!(
-                    "{} restores the last version that cdkd wrote",
+                    "{} restores the last version that cdkd wrote, if the state bucket still has it",
                     NextCommand::restore_state(key)
                 ))
                 .detail("stack", key.stack.as_str())

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Instant;
 
+use cdkd_core::next_command::PrintedCommand;
 use cdkd_e2e::{App, Handler, PATIENCE, Stack, World, consumer, producer, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Api, Json, LocalAws, Options, Package, Query, workspace};
@@ -52,9 +53,35 @@ pub(crate) fn command_in<'t>(text: &'t str, start: &str) -> Vec<&'t str> {
     text[at..].split(['`', '\n']).next().unwrap().split_whitespace().skip(1).collect()
 }
 
-/// Runs the first command in a text that begins with these words, and answers its question with yes.
+/// Returns the hint in the cause of a run.
+#[track_caller]
+pub(crate) fn hint_of(cause: &Value) -> &str {
+    cause["hint"].as_str().unwrap_or_else(|| panic!("no hint in {cause}"))
+}
+
+/// Returns the first command in a text that begins with these words.
+#[track_caller]
+pub(crate) fn hinted(api: &Api, text: &str, start: &str) -> Command {
+    let printed = PrintedCommand::find(text, start).unwrap_or_else(|| panic!("no `{start}` in {text}"));
+    let mut command = api.cdkdctl().unwrap();
+    command.args(&printed.arguments);
+
+    // A published `cdkdctl` has its package beside it.
+    if ["install", "upgrade"].contains(&printed.subcommand()) {
+        command.env("CDKD_PACKAGE", Package::local().unwrap().folder().unwrap());
+    }
+    command
+}
+
+#[track_caller]
+pub(crate) fn run_as_printed(api: &Api, text: &str, start: &str) -> Said {
+    Said::of(&mut hinted(api, text, start))
+}
+
+/// Does the same as [`run_as_printed`], and answers the question of the command with yes.
+#[track_caller]
 pub(crate) fn run_hinted(api: &Api, text: &str, start: &str) -> Said {
-    run(api, &[command_in(text, start), vec!["--yes"]].concat())
+    Said::of(hinted(api, text, start).arg("--yes"))
 }
 
 /// Writes an app into a folder of its own.
@@ -133,13 +160,14 @@ fn an_app_is_planned_deployed_shown_and_destroyed() {
     run(&["scrub", "--dry-run"]).shows("");
     run(&["gc", "--dry-run", "--region", "eu-west-3"]).shows("no asset storage");
 
-    run(&["destroy", "CommandP", "--dry-run"]).refuses("`cdkdctl destroy CommandC CommandP`");
+    let refusal = run(&["destroy", "CommandP", "--dry-run"]).refuses("`cdkdctl destroy CommandC CommandP`");
     run(&["destroy", "CommandP", "CommandC", "--dry-run"]).shows("- ");
     run(&["destroy", "CommandC"]).refuses("--yes");
     run(&["destroy", "CommandP", "--yes"]).refuses("StackHasActiveImportsError");
     let logs = run(&["logs"]).shows("StackHasActiveImportsError: ");
     assert!(logs.trim_end().ends_with("`cdkdctl explain StackHasActiveImportsError` says more"), "{logs}");
-    run(&["destroy", "CommandP", "CommandC", "--yes"]).shows("CommandC us-east-1: destroyed");
+    run_hinted(world.aws.api(), &refusal, "cdkdctl destroy").shows("CommandC us-east-1: destroyed");
+    assert_eq!(world.queues("CommandP"), 0);
     run(&["status"]).shows("");
     run(&["outputs", "CommandP"]).refuses("StackNotFound");
     run(&["history", "CommandP"]).shows("CommandP  us-east-1  root");
@@ -266,13 +294,33 @@ fn f9_no_dry_run_is_started_in_an_installation_that_has_none() {
     let api = world.aws.api();
     world.deploy(producer("Older", &[]));
     let arn = format!("arn:aws:states:{}:{}:stateMachine:cdkd-destroy", api.region(), api.account());
-    let definition = json!({"StartAt": "Destroyed", "States": {"Destroyed": {"Type": "Succeed"}}});
-    let update = json!({"stateMachineArn": arn, "definition": definition.to_string()});
-    api.json(Json::StepFunctions, "UpdateStateMachine", &update).unwrap();
+    let older = world.aws.folder().join("older-package");
+    write_package_without_dry_run(&older);
+    run(api, &["upgrade", text(&older), "--yes", "--now"]).shows("is installed");
+
     run(api, &["destroy", "Older", "--dry-run", "--yes"]).shows("- Q");
-    run(api, &["destroy", "Older", "--dry-run", "--print"]).refuses("has no dry run");
+    let print = || run(api, &["destroy", "Older", "--dry-run", "--print"]);
+    let refusal = print().refuses("has no dry run");
     let started = api.json(Json::StepFunctions, "ListExecutions", &json!({"stateMachineArn": arn})).unwrap();
     assert_eq!(started["executions"], json!([]));
+
+    run_hinted(api, &refusal, "cdkdctl upgrade").shows("is installed");
+    print().shows(r#""dryRun":true"#);
+    assert_eq!(world.queues("Older"), 1);
+}
+
+/// Copies the package, and gives the copy a `cdkd-destroy` that knows no dry run.
+fn write_package_without_dry_run(folder: &Path) {
+    let package = Package::local().unwrap().folder().unwrap();
+    assert!(Command::new("cp").arg("-R").arg(package).arg(folder).status().unwrap().success());
+
+    let definition = json!({"StartAt": "Destroyed", "States": {"Destroyed": {"Type": "Succeed"}}});
+    fs::write(folder.join("destroy.asl.json"), definition.to_string()).unwrap();
+
+    let path = folder.join("package.json");
+    let mut description: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    description["fingerprint"] = json!("older");
+    fs::write(path, description.to_string()).unwrap();
 }
 
 #[test]
@@ -280,7 +328,7 @@ fn cdkd_is_installed_examined_and_removed() {
     let aws = LocalAws::start(&Options { bare: true, ..Options::default() }).unwrap();
     let api = aws.api();
     run(api, &["doctor"]).refuses("Unhealthy");
-    run(api, &["status"]).refuses("NotInstalled");
+    let refusal = run(api, &["status"]).refuses("NotInstalled");
     run(api, &["deploy", "tests/apps/webapp/cdk.out"]).refuses("NotInstalled");
     run(api, &["install", "tests/apps"]).refuses("FileUnusable");
 
@@ -296,7 +344,7 @@ fn cdkd_is_installed_examined_and_removed() {
     assert!(said.contains("ExecRole: "), "{said}");
     api.query(Query::Iam, "DeleteRole", &[("RoleName", "cdkd-exec")]).unwrap();
 
-    run(api, &["install", package, "--yes"]).shows("is installed");
+    run_hinted(api, &refusal, "cdkdctl install").shows("is installed");
     run(api, &["doctor"]).shows("ok  no alarm is in ALARM state");
     run(api, &["upgrade", package, "--yes", "--parameter", "LogRetentionDays=7"]).shows("is installed");
     let group = api.log_group("/aws/lambda/cdkd-provision").unwrap().unwrap();

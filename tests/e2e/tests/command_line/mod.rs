@@ -5,6 +5,7 @@
 mod cdk_judge;
 pub(super) mod cdk_users;
 pub(super) mod command;
+mod hints;
 mod local;
 mod pages;
 mod recorded_environment;

@@ -7,6 +7,7 @@ use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Api, Query};
 use serde_json::{Value, json};
 
+use crate::command_line::command::{hint_of, run_hinted};
 use crate::migration::adopt::{adopt, deploy_with_cloudformation, settled, status};
 use crate::migration::release::release;
 
@@ -238,8 +239,8 @@ fn e43_a_producer_is_adopted_and_released_while_others_import_from_it() {
         world.rule(FaultRule::on("cloudformation", "UpdateStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &["SharedNet"]).refused("AccessDenied");
     drop(refusal);
-    says(&world.try_deploy(net()).refused("DeployedByCloudFormation"), &["run it again"]);
-    adopt(&world, &["SharedNet"]).output();
+    let cause = world.try_deploy(net()).refused("DeployedByCloudFormation");
+    run_hinted(api, hint_of(&cause), "cdkdctl adopt").shows("");
     assert!(template()["Resources"].get("Q").is_none() && world.queues("SharedNet") == 1);
     assert_eq!((exported(&world, "shared-used"), exported(&world, "shared-unused")), (value.clone(), None));
     assert_eq!(world.deploy(net()).word(), "unchanged");

@@ -4,12 +4,14 @@
 
 mod in_memory;
 
-use cdkd_e2e::{App, PATIENCE, Stack, World, has_secret, refused_before_any_write, refused_with_hint, world};
+use cdkd_e2e::{
+    App, PATIENCE, Stack, World, has_secret, producer, refused_before_any_write, refused_with_hint, world,
+};
 use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, Archive, FUNCTIONS, REGION};
 use serde_json::{Value, json};
 
-use crate::command_line::command::run_hinted;
+use crate::command_line::command::{hint_of, run_as_printed, run_hinted};
 
 fn parameter() -> Value {
     json!({ "P": { "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": "v" } } })
@@ -344,12 +346,15 @@ fn l6_a_lock_of_another_tool_refuses_and_tells_how_to_free_it() {
     just["expiresAt"] = json!(now - 5_000);
     api.put_object(world.aws.state_bucket(), key, just.to_string().as_bytes()).unwrap();
     deploy(&world, Stack::with("ToolLock", &parameter()), json!({}), "StackLocked", &["alice@laptop:4711"]);
-    let freed = api.invoke(
-        "cdkd-save-state",
-        &json!({ "action": "unlock", "stack": "ToolLock", "region": "us-east-1" }),
-    );
-    let freed = freed.unwrap();
-    assert_eq!((&freed["unlocked"], &freed["holder"]), (&json!(true), &json!("alice@laptop:4711")));
+    run_as_printed(api, hint_of(&cause), "cdkdctl unlock")
+        .shows("is unlocked; alice@laptop:4711 held the lock");
+    world.deploy(producer("ToolLock", &[]));
+
+    api.put_object(world.aws.state_bucket(), key, b"cut off").unwrap();
+    let cause = world.try_deploy(Stack::with("ToolLock", &parameter())).refused("InvalidState");
+    run_as_printed(api, hint_of(&cause), "cdkdctl unlock").shows("is unlocked");
+    assert_eq!(api.get_object(world.aws.state_bucket(), key).unwrap(), None);
+
     just["expiresAt"] = json!(now - 600_000);
     api.put_object(world.aws.state_bucket(), key, just.to_string().as_bytes()).unwrap();
     world.deploy(Stack::with("ToolLock", &parameter()));

@@ -207,6 +207,15 @@ fn a_record_without_earlier_versions_blocks_a_producer_only_until_its_hint_is_fo
 
     let without_export = folder(&world, "expired-p", &producer("ExpiredP", &[]).into());
     let deploy = || run(api, &["deploy", text(&without_export), "--yes"]);
+    let accept = "`cdkdctl state restore ExpiredC --region us-east-1 --accept`";
+
+    overwrite(&world, "ExpiredC", b"cut off");
+    assert!(deploy().refuses("StrongReferenceScanIncomplete").contains(accept));
+    run(api, &["status"]).shows(accept);
+
+    delete_record(&world, "ExpiredC");
+    run(api, &["status"]).shows(accept);
+    assert!(run(api, &["doctor"]).result.contains(accept));
     let refusal = deploy().refuses("StrongReferenceScanIncomplete");
     run_hinted(api, &refusal, "cdkdctl state restore").shows("is accepted");
     deploy().shows("deployed");

@@ -8,7 +8,7 @@ use cdkd_e2e::{App, QUEUE, Stack, World, has_secret, import, producer, read, set
 use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};
 
-use crate::command_line::command::{Said, folder, run, text};
+use crate::command_line::command::{Said, folder, run, run_as_printed, text};
 use crate::guards::approval::on_terminal;
 
 const OTHER_REGION: &str = "aws://unknown-account/eu-west-1";
@@ -76,6 +76,12 @@ fn a_saved_plan_counts_only_if_it_was_confirmed_or_named() {
     let (has_succeeded, screen) = on_terminal(&world, &["destroy", "Prod"], "y\n");
     assert!(has_succeeded && !screen.contains("--plan"), "{screen}");
     world.check_not_on_record("Prod");
+
+    let refusal = run(api, &["deploy", text(&first), "--yes"]).refuses("RefusedByRule");
+    run_as_printed(api, &refusal, "cdkdctl deploy").shows("deployed");
+    let refusal = run(api, &["destroy", "Prod", "--yes"]).refuses("RefusedByRule");
+    run_as_printed(api, &refusal, "cdkdctl destroy").shows("destroyed");
+    assert_eq!(world.parameters("Prod"), [""; 0]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Api, Json, Query};
 use serde_json::{Value, json};
 
+use crate::command_line::command::{hint_of, run_hinted};
 use crate::cross_stack::proxy_stacks::{delete, in_cloudformation};
 use crate::resources::single_resource_stacks::alias_without_deployer;
 
@@ -151,7 +152,7 @@ fn stacks_that_import_from_each_other_are_taken_over_together() {
     );
     // A deploy would create everything a second time.
     let refused = world.try_deploy(app.clone()).refused("DeployedByCloudFormation");
-    assert!(refused["hint"].as_str().unwrap().contains("cdkdctl adopt AdoptP"), "{refused}");
+    assert!(!hint_of(&refused).contains("cdkdctl release"), "no adoption has begun: {refused}");
     world.check_not_on_record("AdoptP");
     let run = world
         .run("cdkd-deploy", &json!({ "adopt": true, "stacks": ["AdoptC"], "options": { "dryRun": true } }));
@@ -167,8 +168,7 @@ fn stacks_that_import_from_each_other_are_taken_over_together() {
         world.rule(FaultRule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &["AdoptP", "AdoptC"]).refused("AccessDenied");
     drop(refusal);
-    let run = adopt(&world, &["AdoptP", "AdoptC"]);
-    assert_eq!(run.word(), "unchanged", "{}", run.outcome);
+    run_hinted(world.aws.api(), hint_of(&refused), "cdkdctl adopt").shows("an earlier adoption");
     assert_eq!(world.imports("AdoptC"), ["adopt-x<AdoptP"]);
     assert_eq!((status(world.aws.api(), "AdoptP"), status(world.aws.api(), "AdoptC")), (None, None));
     let again = world.deploy(app);
@@ -367,7 +367,10 @@ fn an_existing_resource_becomes_part_of_a_stack_and_is_not_touched() {
         api.query(Query::CloudFormation, "ListStackResources", &[("StackName", "AdoptOther")]).unwrap();
     let of_other = of_other.get("StackResourceSummaries/member/PhysicalResourceId").unwrap().to_owned();
     let run = adopt_one(app("AdoptTwo", "adopt-two"), "AdoptTwo", "Jobs", &of_other);
-    assert!(run.refused("CannotAdopt").to_string().contains("CloudFormation stack `AdoptOther`"));
+    let cause = run.refused("CannotAdopt");
+    says(&cause, &["CloudFormation stack `AdoptOther`"]);
+    run_hinted(api, hint_of(&cause), "cdkdctl adopt").shows("deployed");
+    assert!(status(api, "AdoptOther").is_none() && world.queue_lives(&of_other));
     world.destroy(name);
     assert!(api.queue("adopt-one-jobs").unwrap().is_none());
 }

@@ -7,7 +7,7 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
-use crate::command_line::command::folder;
+use crate::command_line::command::{folder, hint_of, run_hinted};
 use crate::migration::adopt::{adopt, deploy_with_cloudformation, status};
 use crate::migration::release::release;
 use crate::secrecy::masked::attribute_stores;
@@ -268,9 +268,9 @@ fn an_unfinished_adoption_is_rolled_back_by_a_release() {
         drop(refusal);
         let command = format!("`cdkdctl release {name} {sibling} --region us-east-1`");
         assert!(failure["hint"].as_str().unwrap().contains(&command), "{failure}");
+        let said = run_hinted(api, hint_of(&failure), "cdkdctl release").shows("");
         for stack in [&sibling, name] {
-            let (succeeded, said) = release(&world, &[stack, "--yes"]);
-            assert!(succeeded && said.contains("the adoption is undone"), "{said}");
+            assert!(said.contains(&format!("{stack} (us-east-1): the adoption is undone")), "{said}");
             assert_eq!(template_of(&world, stack), template);
             world.check_not_on_record(stack);
         }
@@ -298,6 +298,11 @@ fn an_adoption_is_not_rolled_back_after_cdkd_has_changed_the_stack() {
     let (succeeded, said) = release(&world, &[name, "--yes"]);
     assert!(!succeeded && said.contains("finish the adoption"), "{said}");
     assert_eq!(value(&world, name, "P"), "2");
+
+    run_hinted(world.aws.api(), &said, "cdkdctl adopt").shows("");
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(succeeded, "{said}");
+    assert_eq!(status(world.aws.api(), name).as_deref(), Some("UPDATE_COMPLETE"));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use cdkd_fault_proxy::{FaultRule, RuleBuilder};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
+use crate::command_line::command::{hint_of, run_hinted};
 use crate::deploys::nested::{family, nested};
 use crate::migration::adopt::{adopt, deploy_with_cloudformation, status};
 use crate::resources::lifecycle::resources::table;
@@ -293,13 +294,12 @@ fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() 
     assert_eq!(status(world.aws.api(), "HalfReleased").as_deref(), Some("IMPORT_COMPLETE"));
 
     let prune = || world.deploy_with(stays(), json!({ "appName": "half-released", "prune": true }));
-    prune().refused("DeployedByCloudFormation");
+    let cause = prune().refused("DeployedByCloudFormation");
     world.try_destroy(&["HalfReleased"]).refused("DeployedByCloudFormation");
     world
         .try_deploy(Stack::with("HalfReleased", &json!({ "P": setting(&json!("x")) })))
         .refused("DeployedByCloudFormation");
-    let (succeeded, said) = release(&world, &["HalfReleased", "--yes"]);
-    assert!(succeeded, "{said}");
+    run_hinted(world.aws.api(), hint_of(&cause), "cdkdctl release").shows("belongs to CloudFormation");
     assert!(prune().word() == "unchanged" && world.aws.api().table(&name).unwrap().is_some());
 }
 

@@ -5,6 +5,7 @@
 use cdkd_e2e::{World, consumer, producer, says, world};
 use serde_json::{Value, json};
 
+use crate::command_line::command::{hint_of, run_hinted};
 use crate::migration::adopt::adopt;
 
 /// Gives a deployed stack the record that the tool would have written in version 16.
@@ -26,10 +27,7 @@ fn a_stack_of_version_16_is_taken_over_unless_a_field_or_a_lock_prevents_it() {
     world.deploy([producer(name, &["tool-x"]), consumer("ToolC", &["tool-x"])]);
     let queue = world.physical_id(name, "Q");
     as_of_the_tool(&world, name, |record| record["resources"]["Q"]["unsettledProperties"] = json!(["Tags"]));
-    says(
-        &world.try_deploy(producer(name, &["tool-x"])).refused("UnsupportedStateVersion"),
-        &["cdkdctl adopt"],
-    );
+    let refusal = world.try_deploy(producer(name, &["tool-x"])).refused("UnsupportedStateVersion");
     let cause = adopt(&world, &[name]).refused("CannotAdopt");
     says(&cause, &["`Q`", "has not finished its last change"]);
     assert_eq!(cause["details"]["field"], "unsettledProperties");
@@ -52,7 +50,7 @@ fn a_stack_of_version_16_is_taken_over_unless_a_field_or_a_lock_prevents_it() {
     api.delete_object(bucket, object_key).unwrap();
     assert_eq!(world.record(name)["version"], 16);
 
-    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    run_hinted(api, hint_of(&refusal), "cdkdctl adopt").shows("deployed");
     assert_eq!((world.record(name)["version"].clone(), world.aws.lock(name).unwrap()), (json!(9), None));
     let changed = cdkd_e2e::producer_of(name, &["tool-x"], &json!({ "VisibilityTimeout": 77 }), &json!({}));
     world.deploy(changed);

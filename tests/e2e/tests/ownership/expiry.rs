@@ -8,7 +8,7 @@ use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, s
 use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};
 use serde_json::{Value, json};
 
-use crate::command_line::command::run;
+use crate::command_line::command::{run, run_hinted};
 
 fn failing(name: &str, resources: &Value) -> Stack {
     let mut template = json!({ "Resources": resources });
@@ -104,4 +104,8 @@ fn a_stack_that_is_created_only_as_a_dependency_gets_no_date() {
         warnings.contains("SharedPreview (us-east-1) expires at 20") && !warnings.contains("SharedData"),
         "{warnings}"
     );
+
+    world.destroy("SharedPreview");
+    run_hinted(world.aws.api(), &first.output()["notices"].to_string(), "cdkdctl destroy").shows("destroyed");
+    assert_eq!(world.queues("SharedData"), 0);
 }

@@ -6,6 +6,6 @@ mod empty_stores;
 mod expiry;
 mod leaving;
 pub(super) mod moves;
-mod new_owners;
+pub(super) mod new_owners;
 mod owners;
 mod renames;

@@ -29,7 +29,7 @@ fn bucket(name: &str) -> Value {
 }
 
 /// Imports a resource into a new stack of CloudFormation. `key` is the property with its name.
-fn import_into_cloudformation(world: &World, owner: &str, resource: Value, key: &str) {
+pub(crate) fn import_into_cloudformation(world: &World, owner: &str, resource: Value, key: &str) {
     let api = world.aws.api();
     let resource = retained(resource);
     let template = json!({ "Resources": { "Store": resource } }).to_string();

@@ -9,7 +9,7 @@ use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
-use crate::command_line::command::{folder, run, text};
+use crate::command_line::command::{folder, hint_of, run, run_hinted, text};
 use crate::migration::adopt_production::attribute;
 use crate::resources::lifecycle::resources::table;
 use crate::rollbacks::restored::{has_marker, mark, queue, retained, stack};
@@ -151,6 +151,20 @@ fn an_alarm_brings_back_the_deploy_before_with_its_data() {
     // The stack has kept its triggers.
     alarm.set("ALARM");
     world.try_deploy(stack(name, &json!("three"), &json!({}))).refused("AlarmTriggered");
+}
+
+#[test]
+fn the_rollback_that_a_refused_deploy_hints_works_while_the_alarm_is_on() {
+    let world = world();
+    let alarm = Alarm::create(&world, "alarms-hinted");
+    let app = |value: &str| Stack::with("AlarmsHinted", &json!({ "P": setting(&json!(value)) }));
+    world.deploy(app("good"));
+    world.deploy_with(app("bad"), alarm.input(0)).output();
+
+    alarm.set("ALARM");
+    let cause = world.try_deploy(app("worse")).refused("AlarmTriggered");
+    run_hinted(world.aws.api(), hint_of(&cause), "cdkdctl rollback").shows("deployed");
+    assert_eq!(world.held("AlarmsHinted"), "good");
 }
 
 #[test]
@@ -323,7 +337,7 @@ fn an_alarm_says_that_it_cannot_roll_back_a_stopped_run_and_a_rollback_does() {
         "{cause}"
     );
     assert_eq!(api.wait(cause["details"]["rollback"].as_str().unwrap()).unwrap().status, "FAILED");
-    run(api, &["rollback", "--app-name", "alarms-twice", "--yes"]).shows("deployed");
+    run_hinted(api, hint_of(&cause), "cdkdctl rollback").shows("deployed");
     assert!(world.held("AlarmsShop") == before && api.table(&before).unwrap().is_some());
 }
 

@@ -8,7 +8,7 @@ use cdkd_e2e::{
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use crate::command_line::command::{folder, run, text};
+use crate::command_line::command::{folder, run, run_as_printed, text};
 use crate::deploys::nested::nested;
 use crate::resources::lifecycle::resources::table;
 
@@ -139,10 +139,10 @@ fn a_move_between_stacks_is_rolled_back_only_in_both() {
     let url = mark(&world, "RestoredFrom", "Q");
     world.deploy_with(app(json!({}), json!({ "Q": queue() })), json!({ "moveResources": "auto" })).output();
 
-    run(api, &["rollback", "RestoredFrom"]).refuses("rollback RestoredFrom RestoredTo");
+    let refusal = run(api, &["rollback", "RestoredFrom"]).refuses("rollback RestoredFrom RestoredTo");
     run(api, &["rollback", "RestoredTo", "--yes"]).refuses("was moved from");
     assert_eq!(world.queues("RestoredFrom"), 1);
-    run(api, &["rollback", "RestoredFrom", "RestoredTo"]).shows("deployed");
+    run_as_printed(api, &refusal, "cdkdctl rollback").shows("deployed");
     assert!(has_marker(&world, "RestoredFrom", "Q", &url));
 }
 

@@ -7,7 +7,7 @@ use cdkd_test_support::{Options, Query};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::command_line::command::run;
+use crate::command_line::command::{run, run_hinted};
 use crate::failures::cancel::wait_until;
 
 #[test]
@@ -35,6 +35,13 @@ fn a_twin_in_cloudformation_is_noticed_until_it_is_deleted() {
 fn upkeep_that_cannot_work_and_a_rule_without_effect_are_problems() {
     let world = World::start(Options::default().parameter("NamedDataLossStacks", "Prod/*"));
     let api = world.aws.api();
+    let findings = run(api, &["doctor"]).result;
+    assert!(findings.contains("!!  `Prod/*` in NamedDataLossStacks"), "{findings}");
+    run_hinted(api, &findings, "cdkdctl install").shows("is installed");
+    let installation = api.query(Query::CloudFormation, "DescribeStacks", &[("StackName", "cdkd")]).unwrap();
+    assert!(format!("{installation:?}").contains("Prod-*"));
+    assert!(!run(api, &["doctor"]).result.contains("NamedDataLossStacks"));
+
     let lambda = |method, path: &str, body: &[u8]| api.rest_ok("lambda", method, path, &[], body).unwrap();
 
     let listed =
@@ -46,11 +53,7 @@ fn upkeep_that_cannot_work_and_a_rule_without_effect_are_problems() {
     run(api, &["scrub"]).refuses("");
 
     let findings = run(api, &["doctor"]).result;
-    for problem in [
-        "`Prod/*` in NamedDataLossStacks",
-        "the secret scan (scrub) of ",
-        "nothing reads the queue `cdkd-index-events`",
-    ] {
+    for problem in ["the secret scan (scrub) of ", "nothing reads the queue `cdkd-index-events`"] {
         assert!(findings.contains(&format!("!!  {problem}")), "{findings}");
     }
 }

@@ -10,6 +10,7 @@ use cdkd_e2e::{App, Run, Stack, World, world};
 use cdkd_test_support::{ACCOUNT, Api};
 use serde_json::{Value, json};
 
+use crate::command_line::command::{Said, hint_of, hinted, run_as_printed};
 use crate::migration::adopt::deploy_with_cloudformation;
 
 /// A hash, as CDK uses it in the keys of assets.
@@ -293,6 +294,27 @@ fn a23_each_region_of_a_run_has_its_own_mode_and_storage() {
 }
 
 #[test]
+fn the_hinted_bootstrap_creates_storage_in_the_region_of_the_stack() {
+    let world = world();
+    let api = world.aws.api();
+
+    let with_cdk = Region::new(&world, "ap-south-2");
+    let notice = notices(&world.deploy(app("Noticed", &with_cdk))).concat();
+
+    let without = Region::new(&world, "ap-southeast-3");
+    without.api.delete_bucket(&cdk_bucket(without.name)).unwrap();
+    let cause = world.try_deploy(app("Unstored", &without)).refused("BucketUnavailable");
+
+    for (name, region, said) in
+        [("Noticed", &with_cdk, notice.as_str()), ("Unstored", &without, hint_of(&cause))]
+    {
+        run_as_printed(api, said, "cdkdctl bootstrap").shows("");
+        world.deploy(app(name, region));
+        assert_eq!(region.published(&own_bucket(region.name)), [format!("{HASH}.json")]);
+    }
+}
+
+#[test]
 fn a24_a25_storage_that_is_gone_is_no_reason_to_fall_back_and_is_made_anew() {
     let world = world();
     let region = Region::new(&world, "eu-central-1");
@@ -313,7 +335,10 @@ fn a24_a25_storage_that_is_gone_is_no_reason_to_fall_back_and_is_made_anew() {
     };
     refused("AssetStorageMissing", &own);
 
-    let made = region.bootstrap();
+    let cause = world.try_deploy(app("Lost", &region)).refused("AssetStorageMissing");
+    let made =
+        Said::of(hinted(world.aws.api(), hint_of(&cause), "cdkdctl bootstrap").arg("--json")).shows("");
+    let made: Value = serde_json::from_str(&made).unwrap();
     assert_eq!(
         made["assets"]["created"],
         json!({"assetBucket": true, "containerRepo": false, "marker": false})

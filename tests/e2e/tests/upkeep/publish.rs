@@ -693,7 +693,7 @@ fn a14_buckets_that_are_gone_and_buckets_of_cdkd_are_not_for_assets() {
     world.expect_denials(&["s3:PutObject"]);
     let gone = Fixture::new(&world, "Gone").zipped(&function());
     let gone = gone.publishes_to("asset.h.json", "file", "there-is-no-such-bucket", &hash("gone"));
-    gone.refused("BucketUnavailable", &["there-is-no-such-bucket", "cdkdctl bootstrap"]);
+    gone.refused("BucketUnavailable", &["there-is-no-such-bucket", "create that bucket"]);
     let bucket = world.aws.state_bucket();
     let key = "cdkd/Victim/us-east-1/state.json";
     let fixture = Fixture::new(&world, "ToState").zipped(&function());

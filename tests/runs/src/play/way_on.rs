@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
+use cdkd_core::next_command::PrintedCommand;
 
 use super::Player;
 use crate::app::{Edit, Resource, Role, STACKS, Setting, Stack, StackName, app_of, is_nested, things};
@@ -244,11 +245,10 @@ fn with_hint(deploy: &Deploy, hint: &str) -> Deploy {
 
 /// Returns the rollback of named stacks that a hint has as a command.
 fn rollback_in(hint: &str, app: usize) -> Option<Rollback> {
-    let (_, rest) = hint.split_once("`cdkdctl rollback ")?;
-    let arguments = rest.split('`').next().filter(|arguments| !arguments.contains("--to"))?;
-    // Each stack of the simulation is in one region.
-    let names = arguments.split(' ').take_while(|word| *word != "--region");
+    let command =
+        PrintedCommand::find(hint, "cdkdctl rollback").filter(|command| !command.has_flag("--to"))?;
 
-    let stacks = names.map(|name| name.parse().ok()).collect::<Option<_>>()?;
+    // Each stack of the simulation is in one region.
+    let stacks = command.operands().map(|name| name.parse().ok()).collect::<Option<_>>()?;
     Some(Rollback { app, stacks, ..Rollback::default() })
 }

@@ -28,7 +28,7 @@ use cdkd_core::resource_types::facts;
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::APPLICATION;
-use cdkd_core::template::for_cloudformation::{StackProtection, macros, pins, probes};
+use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, macros, pins, probes};
 use cdkd_core::template::syntax::yaml;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, NextCommand, Result};
@@ -109,6 +109,16 @@ impl CloudFormation {
         }
         let template = parsed(template_text(&client, name, TemplateStage::Original).await?);
         Ok(!template.is_ok_and(|template| is_proxy(&template)))
+    }
+
+    /// Whether an adoption has begun to change a stack.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn is_being_adopted(&self, key: &RecordKey) -> Result<bool> {
+        let text =
+            template_text(&self.client(&key.region), key.stack.as_str(), TemplateStage::Original).await?;
+        Ok(parsed(text).is_ok_and(|template| is_being_adopted(&template)))
     }
 
     /// Returns the identifiers of the Elastic IP addresses in a region by their addresses, and those of the security groups of

@@ -55,7 +55,7 @@ pub struct AppOptions {
     pub context: Vec<String>,
     /// The folder into which the app is synthesized; defaults to `cdk.out`
     #[arg(long, short, global = true, value_name = "FOLDER")]
-    output: Option<PathBuf>,
+    pub output: Option<PathBuf>,
 }
 
 /// An application and the stacks of it that are meant.

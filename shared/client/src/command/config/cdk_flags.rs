@@ -1,22 +1,42 @@
 //! Says what becomes of the flags and settings of aws-cdk 2.1149 that `cdkdctl` does not have.
 
+use self::Advice::{Text, WithCommand};
+use std::fmt;
+
 use cdkd_client::{Error, Result};
-use cdkd_core::Code;
 use cdkd_core::input::options::Approval;
+use cdkd_core::{Code, NextCommand};
 use serde_json::Value;
 
 use crate::app::settings::{Settings, TAGS, variable};
 use crate::deploy::approve::LEVELS;
 
 /// What becomes of a flag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub enum Use {
     /// It cannot change the result.
     Ignored,
     /// The CDK command line tool gets it when it runs the app.
     PassedOn,
     /// It would change the result, unless it has one of some values.
-    Refused { unless: &'static str, instead: &'static str },
+    Refused { unless: &'static str, instead: Advice },
+}
+
+/// What to do instead of something that only CDK has.
+#[derive(Clone, Copy, Debug)]
+pub enum Advice {
+    Text(&'static str),
+    /// Writes a text that has a command in it.
+    WithCommand(fn() -> String),
+}
+
+impl fmt::Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => f.write_str(text),
+            Self::WithCommand(write) => f.write_str(&write()),
+        }
+    }
 }
 
 const IGNORED: &str = "--progress --ec2creds -i --asset-parallelism --asset-prebuild --asset-build-concurrency --change-set \
@@ -41,18 +61,18 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
     ),
     ("--exclusively --strict --ignore-errors --staging --watch", "synth", Use::PassedOn),
     ("--force", "rollback", Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN }),
-    ("--region", "doctor", Use::Refused { unless: "", instead: "set `AWS_REGION`" }),
+    ("--region", "doctor", Use::Refused { unless: "", instead: Text("set `AWS_REGION`") }),
     (
         "--rollback",
         "import",
-        Use::Refused { unless: "true", instead: "a failed import is always rolled back" },
+        Use::Refused { unless: "true", instead: Text("a failed import is always rolled back") },
     ),
     (
         "--action --type --rollback-buffer-days --created-buffer-days",
         "gc",
         Use::Refused {
             unless: "full all",
-            instead: "it cleans the storage of cdkd, and has `--dry-run` and `--older-than`",
+            instead: Text("it cleans the storage of cdkd, and has `--dry-run` and `--older-than`"),
         },
     ),
     (
@@ -63,7 +83,9 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
         "bootstrap",
         Use::Refused {
             unless: "",
-            instead: "it only creates storage; `cdkdctl install` sets up roles and trust",
+            instead: WithCommand(|| {
+                format!("it only creates storage; {} sets up roles and trust", NextCommand::install())
+            }),
         },
     ),
 ];
@@ -72,83 +94,133 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
 const OF_NETWORK: [(&str, &[&str]); 2] =
     [("proxy", &["HTTPS_PROXY", "https_proxy"]), ("caBundlePath", &["AWS_CA_BUNDLE"])];
 
-const NO_CHANGE_SETS: &str =
-    "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` executes it";
-const NOTHING_TO_ORPHAN: &str = "a failed rollback does not block later deploys, so deploy again; `cdkdctl release STACK --resource PATH` \
- stops managing a resource that cannot be rolled back";
+const NO_CHANGE_SETS: Advice = WithCommand(|| {
+    format!(
+        "there are no change sets: {} saves a plan, and prints the command that executes it",
+        NextCommand::plan()
+    )
+});
+const NOTHING_TO_ORPHAN: Advice = WithCommand(|| {
+    format!("a failed rollback does not block later deploys, so deploy again; {RELEASE_RESOURCE}")
+});
+const RELEASE_RESOURCE: Advice = WithCommand(|| {
+    format!(
+        "to leave a resource in AWS and stop managing it, see `--resource` in {}",
+        NextCommand::help("release")
+    )
+});
 
 /// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
 /// do instead. Keys that only matter for `cdk synth` are not listed, because that reads them itself.
-const REFUSED: &[(&str, &str, &str, &str)] = &[
-    ("--ignore-errors", "false", "", "correct the errors, or name only the stacks that have none"),
+const REFUSED: &[(&str, &str, &str, Advice)] = &[
+    ("--ignore-errors", "false", "", Text("correct the errors, or name only the stacks that have none")),
     (
         "--staging",
         "true",
         "",
-        "leave it out: the assets have to be in the assembly, because cdkd publishes them from there",
+        Text("leave it out: the assets have to be in the assembly, because cdkd publishes them from there"),
     ),
-    ("--proxy", "", "proxy", "set `HTTPS_PROXY`"),
-    ("--ca-bundle-path", "", "caBundlePath", "set `AWS_CA_BUNDLE`"),
+    ("--proxy", "", "proxy", Text("set `HTTPS_PROXY`")),
+    ("--ca-bundle-path", "", "caBundlePath", Text("set `AWS_CA_BUNDLE`")),
     (
         "-r",
         "",
         "roleArn",
-        "cdkd creates resources with its own role; `--role-arn` assumes a role to start the run",
+        Text("cdkd creates resources with its own role; `--role-arn` assumes a role to start the run"),
     ),
     ("--execute", "true", "", NO_CHANGE_SETS),
     ("--method -m", "direct change-set auto template", "", NO_CHANGE_SETS),
-    ("--revert-drift", "false", "", "run `cdkdctl drift --revert`"),
+    ("--revert-drift", "false", "", WithCommand(|| format!("run {}", NextCommand::revert_drift([])))),
     (
         "",
         "",
         "toolkitBucket",
-        "cdkd does not need the CDK bootstrap stack; `cdkdctl bootstrap` creates its asset storage",
+        WithCommand(|| {
+            format!(
+                "cdkd does not need the CDK bootstrap stack; {} creates its asset storage",
+                NextCommand::bootstrap(None)
+            )
+        }),
     ),
     (
         "--express",
         "false",
         "hotswap",
-        "deploy without it: cdkd has one way to deploy, which keeps its state accurate",
+        Text("deploy without it: cdkd has one way to deploy, which keeps its state accurate"),
     ),
-    ("--orphan", "", "", "`cdkdctl release STACK --resource PATH` stops managing a resource"),
+    ("--orphan", "", "", RELEASE_RESOURCE),
     (
         "--build-exclude -E",
         "",
         "",
-        "leave it out: cdkd builds and publishes only the assets that are missing",
+        Text("leave it out: cdkd builds and publishes only the assets that are missing"),
     ),
     (
         "--record-resource-mapping --resource-mapping-inline",
         "",
         "",
-        "give `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`",
+        Text("give `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"),
     ),
-    ("--template", "", "", "a plan compares with what is deployed; use `cdk diff --template` for two files"),
-    ("", "", "deploy diff destroy", "give the flags on the command line"),
+    (
+        "--template",
+        "",
+        "",
+        Text("a plan compares with what is deployed; use `cdk diff --template` for two files"),
+    ),
+    ("", "", "deploy diff destroy", Text("give the flags on the command line")),
 ];
 
 /// The commands of CDK that `cdkdctl` does not have, and what to do instead.
-const COMMANDS: &[(&str, &str)] = &[
+const COMMANDS: &[(&str, Advice)] = &[
     (
         "refactor",
-        "`cdkdctl deploy --moves auto` keeps resources that get another name or stack, and `--moves FILE` takes a mapping file",
+        WithCommand(|| {
+            format!(
+                "{} keeps resources that get another name or stack, and `--moves FILE` takes a mapping file",
+                NextCommand::deploy().finding_moves()
+            )
+        }),
     ),
-    ("orphan", "`cdkdctl release STACK --resource PATH` stops managing a resource, and leaves it in AWS"),
+    ("orphan", RELEASE_RESOURCE),
     (
         "context",
-        "run `cdk context`: it only changes `cdk.context.json`, which `cdkdctl` uses when it runs the app",
+        Text(
+            "run `cdk context`: it only changes `cdk.context.json`, which `cdkdctl` uses when it runs the app",
+        ),
     ),
     (
         "init acknowledge ack notices flags metadata docs doc explore lsp cli-telemetry",
-        "run it with `cdk`: it does not affect deployed stacks",
+        Text("run it with `cdk`: it does not affect deployed stacks"),
     ),
-    ("validate", "`cdkdctl plan` runs the validations of the app, and says what AWS would refuse"),
-    ("diagnose", "`cdkdctl runs` lists the runs, and `cdkdctl logs RUN` says why a run failed"),
-    ("migrate", "run it with `cdk` to write the app, and take over its stacks with `cdkdctl adopt`"),
+    (
+        "validate",
+        WithCommand(|| {
+            format!("{} runs the validations of the app, and says what AWS would refuse", NextCommand::plan())
+        }),
+    ),
+    (
+        "diagnose",
+        WithCommand(|| {
+            format!(
+                "{} lists the runs, and {} says how to see why one failed",
+                NextCommand::runs(),
+                NextCommand::help("logs")
+            )
+        }),
+    ),
+    (
+        "migrate",
+        WithCommand(|| {
+            format!(
+                "run it with `cdk` to write the app, and take over its stacks with {}",
+                NextCommand::adopt([])
+            )
+        }),
+    ),
 ];
 
 /// Returns what to do instead of a command that only CDK has.
-pub fn instead_of_command(name: &str) -> Option<&'static str> {
+pub fn instead_of_command(name: &str) -> Option<Advice> {
     COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
 }
 
@@ -238,7 +310,7 @@ mod tests {
         let refused = "`cdkdctl` refuses these flags and their variables. It says that these keys have no effect, and refuses\n\
             `proxy` and `caBundlePath` without the variable that takes their place:\n\n\
             | flags | unless they are | keys of `cdk.json` | instead |\n|---|---|---|---|\n";
-        let row = |(flags, unless, keys, instead): &(&str, &str, &str, &str)| {
+        let row = |(flags, unless, keys, instead): &(&str, &str, &str, Advice)| {
             format!("| {} | {} | {} | {instead} |\n", code(flags), code(unless), code(keys))
         };
         let rows: Vec<String> = REFUSED.iter().map(row).collect();

@@ -12,9 +12,10 @@ pub mod variables;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use cdkd_client::{Error, Result};
-use cdkd_core::Code;
+use cdkd_core::{Code, NextCommand};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _};
 
@@ -67,6 +68,12 @@ pub struct Config {
     /// The region of the stacks that name none. cdkd is looked for there only if the environment has no region.
     #[arg(skip)]
     pub region: Option<String>,
+    /// That region, once the sign-in has shown that the environment has none, and if the next command would not find it.
+    #[arg(skip)]
+    pub fallback_region: Arc<OnceLock<String>>,
+    /// The path of cdkd's roles in other accounts.
+    #[arg(skip)]
+    pub role_path: Option<String>,
     /// The app or the assembly that the first argument names.
     #[arg(skip)]
     pub app_path: Option<PathBuf>,
@@ -102,6 +109,35 @@ impl Config {
 
     pub fn is_on_command_line(&self, name: &str) -> bool {
         self.origin(name) == Some(&Origin::Flag)
+    }
+
+    /// Whether the next command in this folder would lack a setting, unless it gets the flag.
+    pub fn is_only_for_this_command(&self, name: &str) -> bool {
+        match self.origin(name) {
+            Some(Origin::Flag) => true,
+            Some(Origin::Key { .. }) => self.app_path.is_some() || self.is_on_command_line("app"),
+            Some(Origin::Variable(_)) | None => false,
+        }
+    }
+
+    /// Gives a hinted command the app of this one, with its context and its region.
+    pub fn with_same_app(&self, command: NextCommand) -> NextCommand {
+        let AppOptions { app, context, output } = &self.app_options;
+        let mut command = command.with_app_arguments(self.app_path.as_deref().and_then(Path::to_str));
+
+        if let Some(app) = app.as_ref().filter(|_| self.is_on_command_line("app")) {
+            command = command.with_app(app);
+        }
+        for assignment in context.iter().filter(|_| self.is_on_command_line("context")) {
+            command = command.with_context(assignment);
+        }
+        if let Some(folder) = output.as_ref().filter(|_| self.is_on_command_line("output")) {
+            command = command.with_output(&folder.to_string_lossy());
+        }
+        if let Some(region) = self.only_region() {
+            command = command.in_region(region);
+        }
+        command
     }
 
     /// Whether the command changes stacks without a question, because `--yes`, `--force` or a variable has answered it.
@@ -252,6 +288,7 @@ fn read(line: &CommandLine<'_>) -> std::result::Result<Arguments, clap::Error> {
 
     let of_command: &ArgMatches = matches.subcommand().map_or(&matches, |(_, matches)| matches);
     config.region = of_command.try_get_one("region").ok().flatten().cloned();
+    config.role_path = of_command.try_get_one("role_path").ok().flatten().cloned();
     if has(WITH_APP, line.command()) {
         config.app_options = AppOptions::from_arg_matches(of_command)?;
     }

@@ -63,7 +63,7 @@ impl Installations {
                 home.region
             );
             Error::with_code(Code::WrongAccount, message).hint(format!(
-                "run {} in that account, and allow `sts:AssumeRole` for its roles in this account; or name only stacks of \
+                "run {} in that account, with the accounts that it trusts already, and allow `sts:AssumeRole` for its roles in this account; or name only stacks of \
                  this account, with `--exclusively`",
                 NextCommand::install_with_trust(&home.account)
             ))

@@ -136,8 +136,10 @@ impl Approver {
             let Some(reason) = reason else { return Ok(Consent::NotNeeded) };
             show();
             let message = format!("the deploy needs an approval, because {reason}");
-            let deploy = NextCommand::deploy().with_plan(planned.plan_id().unwrap_or("ID"));
-            let hint = format!("there is no terminal to prompt on: run {deploy}, or add `--yes`");
+            let hint = match planned.plan_id().map(|id| NextCommand::deploy().with_plan(id)) {
+                Some(deploy) => format!("there is no terminal to prompt on: run {deploy}, or add `--yes`"),
+                None => "there is no terminal to prompt on: add `--yes`".to_owned(),
+            };
             return Err(Error::with_code(Code::ApprovalRequired, message).hint(hint));
         }
         let mut concerns = approval::concerns(planned.shown(), self.approval);

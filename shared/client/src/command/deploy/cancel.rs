@@ -188,7 +188,7 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
             names.join(", ")
         );
         let commands: Vec<String> =
-            runs.iter().map(|run| NextCommand::cancel(Some(run.name())).to_string()).collect();
+            runs.iter().map(|run| NextCommand::cancel(run.name()).to_string()).collect();
         return Err(Error::with_code(Code::InvalidInput, message)
             .hint(format!("name one of them: {}", commands.join(" or "))));
     }
@@ -271,14 +271,14 @@ async fn conclude(
     let outcomes = if is_deploy { outcomes_in_words(&summaries, offers_rollback) } else { String::new() };
     terminal.print(&terminal.fit_result(&format!("{verdict}{outcomes}")));
     if let Some(hint) = hint {
-        terminal.print(&terminal.with_sign_in_flags(&format!("hint: {hint}")));
+        terminal.print(&terminal.with_account_flags(&format!("hint: {hint}")));
         return Ok(());
     }
 
     let (Some(command), Some(WayBack::Rollback { stacks, before })) = (command, way_back) else {
         return Ok(());
     };
-    terminal.print(&terminal.with_sign_in_flags(&command));
+    terminal.print(&terminal.with_account_flags(&command));
     if terminal.can_ask() && terminal.ask("Run it now? [y/N] ")?.to_lowercase().starts_with('y') {
         return Box::pin(Rollback::before_run(client, &Vec::from_iter(stacks), &before, config, terminal))
             .await;

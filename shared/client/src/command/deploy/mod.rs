@@ -29,6 +29,7 @@ use std::num::NonZero;
 use std::path::Path;
 
 use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::NextCommand;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
 use cdkd_core::name::RecordKey;
@@ -48,8 +49,6 @@ use crate::screen::follow::follow;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
-const FORCE: &str = "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, \
-    and `cdkdctl drift --revert` undoes manual changes.";
 const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda. Unlike CDK's \
  hotswap, it also deploys all other changes.";
 
@@ -125,7 +124,11 @@ impl Deploy {
 
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.force {
-            terminal.note(FORCE);
+            terminal.note(&format!(
+                "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, and {} undoes \
+                 manual changes.",
+                NextCommand::revert_drift([])
+            ));
         }
         if self.hotswap || self.hotswap_fallback {
             terminal.note(HOTSWAP);

@@ -1,12 +1,13 @@
 //! Refuses the value of a `NoEcho` parameter before it is sent. Step Functions would keep it in the history of the execution.
 
 use cdkd_client::{Client, Error, Result};
-use cdkd_core::Code;
+
 use cdkd_core::assembly::manifests::tree::AssemblyStack;
 use cdkd_core::json::to_utf8;
 use cdkd_core::name::RecordKey;
 use cdkd_core::template::is_plaintext_secret;
 use cdkd_core::text::quoted;
+use cdkd_core::{Code, NextCommand};
 use serde_json::Value;
 
 use crate::app::App;
@@ -95,7 +96,7 @@ impl GivenParameters<'_> {
         let reference = format!("{{{{resolve:secretsmanager:{secret}}}}}");
 
         // Other values may be secrets too, of this stack or of another.
-        let mut command = vec!["cdkdctl".to_owned()];
+        let mut words = Vec::new();
         for word in std::env::args_os().skip(1) {
             let word = word.to_string_lossy();
             let replaced = self.0.iter().find_map(|(other, value)| {
@@ -107,7 +108,7 @@ impl GivenParameters<'_> {
                 may_be_secret
                     .then(|| format!("{before}{name}={}", if other == key { &reference } else { "VALUE" }))
             });
-            command.push(quoted(replaced.as_deref().unwrap_or(&word)));
+            words.push(replaced.unwrap_or_else(|| word.into_owned()));
         }
 
         let message = format!(
@@ -115,9 +116,9 @@ impl GivenParameters<'_> {
              execution history; nothing was sent"
         );
         Error::with_code(Code::PlaintextSecretError, message).hint(format!(
-            "store it in the stack's region with `aws secretsmanager create-secret --name {} --secret-string VALUE`, and run `{}`",
+            "store it in the stack's region with `aws secretsmanager create-secret --name {} --secret-string VALUE`, and run {}",
             quoted(&secret),
-            command.join(" ")
+            NextCommand::as_typed(words.iter().map(String::as_str))
         ))
     }
 }

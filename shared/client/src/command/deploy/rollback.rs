@@ -267,7 +267,7 @@ async fn with_other_rollback(error: Error, client: &Client, input: &StartDeploy)
         return error;
     }
     error.hint(format!(
-        "to roll back to another deploy, find its run with {}, and add `--to RUN`",
+        "to roll back to another deploy, find its run with {}, and give it to `--to`",
         NextCommand::history([])
     ))
 }

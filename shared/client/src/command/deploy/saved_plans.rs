@@ -53,14 +53,13 @@ pub fn can_be_confirmed(is_agreed: bool, terminal: &Terminal) -> bool {
 
 /// Returns the error for a plan that was printed, and that nobody has confirmed. `command` carries it out once it has the id.
 pub fn refusal(reason: &str, command: NextCommand, plan_id: Option<&str>) -> Error {
-    let command = command.with_plan(plan_id.unwrap_or("ID"));
-    let mut error = cdkd_core::Error::new(Code::RefusedByRule, reason)
-        .hint(format!("read the plan above, and run {command}"))
-        .detail("rule", "savedPlan");
-    if let Some(id) = plan_id {
-        error = error.detail("planId", id);
-    }
-    error.into()
+    let error = cdkd_core::Error::new(Code::RefusedByRule, reason).detail("rule", "savedPlan");
+    let Some(id) = plan_id else {
+        return error.hint("this plan was not saved; run the command in a terminal, without `--yes`").into();
+    };
+
+    let hint = format!("read the plan above, and run {}", command.with_plan(id));
+    error.hint(hint).detail("planId", id).into()
 }
 
 #[cfg(test)]

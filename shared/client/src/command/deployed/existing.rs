@@ -12,6 +12,7 @@ use super::{Deployed, Meaning, is_plain, needs_no_app, refuse_namesakes};
 use crate::app::App;
 use crate::app::patterns;
 use crate::app::patterns::Wildcards;
+use crate::config::Config;
 use crate::deploy::list::top_level;
 use crate::deploy::region_runs;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
@@ -99,7 +100,7 @@ impl Deployed<'_> {
         let words = if all {
             top_level(&app, &assembly, self.client, self.terminal)?
         } else {
-            named_or_only(&app, &assembly)?
+            named_or_only(&app, &assembly, self.config)?
         };
         let Meaning { in_app: mut stacks, others } = self.meaning(&assembly, &words, Wildcards::OnlyPaths)?;
         if let Some(word) = others.iter().find(|word| !is_plain(word)) {
@@ -151,15 +152,19 @@ impl Deployed<'_> {
 }
 
 /// Returns the words of the command. As in CDK, an app with one stack outside of stages needs none.
-fn named_or_only(app: &App, assembly: &Assembly) -> Result<Vec<String>> {
+fn named_or_only(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<String>> {
     if !app.stacks.is_empty() && !app.is_whole_stage {
         return Ok(app.stacks.clone());
     }
 
     let top_level = patterns::top_level(assembly);
     if top_level.len() != 1 || app.is_whole_stage {
-        return Err(Error::with_code(Code::InvalidInput, "specify which stacks of the app to use")
-            .hint(format!("{} shows their names, and `--all` selects all", NextCommand::list())));
+        return Err(Error::with_code(Code::InvalidInput, "specify which stacks of the app to use").hint(
+            format!(
+                "{} shows their names, and `--all` selects all",
+                config.with_same_app(NextCommand::list())
+            ),
+        ));
     }
     Ok(patterns::at(assembly, &top_level).map(|stack| stack.artifact.display_name.clone()).collect())
 }

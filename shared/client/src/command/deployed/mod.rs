@@ -248,11 +248,13 @@ impl Deployed<'_> {
             }
         }
         if stacks.is_empty() {
+            let stacks = self.config.stacks.iter().map(String::as_str);
+            let deploy = self.config.with_same_app(NextCommand::deploy()).with_app_arguments(stacks);
             return Err(Error::with_code(
                 Code::CannotAdopt,
                 "CloudFormation has none of these stacks of the app",
             )
-            .hint(format!("to create them, run {}", NextCommand::deploy())));
+            .hint(format!("to create them, run {deploy}")));
         }
         Ok((region_runs::split(stacks), Some(app)))
     }

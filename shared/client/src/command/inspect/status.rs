@@ -75,7 +75,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     let of_records = details.describe_losses(terminal).into_iter();
     let of_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
     for remark in of_records.chain(of_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
-        terminal.print(&terminal.with_sign_in_flags(&one_line(&remark)));
+        terminal.print(&terminal.with_account_flags(&one_line(&remark)));
     }
     Ok(())
 }
@@ -315,7 +315,7 @@ fn unless_lost<T: Default>(read: Result<T>, lost: &[LossReport], terminal: &Term
     }
 }
 
-fn json_row_of_lost(LossReport { key, problem }: &LossReport) -> Value {
+fn json_row_of_lost(LossReport { key, problem, .. }: &LossReport) -> Value {
     json!({ "stack": key.stack, "region": key.region, "state": RECORD_LOST, "changed": null, "recordProblem": problem })
 }
 

@@ -62,7 +62,7 @@ impl Scrub {
         let found = response.as_ref().map_or_else(|error| error.details.get("answer"), Some);
         if let Some(found) = found {
             match brief_scrub_report(&client, found, config).await? {
-                Some(text) => terminal.print(&text),
+                Some(text) => terminal.print(&terminal.with_account_flags(&text)),
                 None => report(&client, Machine::Scrub, found, config, terminal).await?,
             }
         }
@@ -124,9 +124,10 @@ async fn report(
         Some(key) if !config.json => client.document(&key).await?,
         _ => None,
     };
-    terminal.print(
-        &text.map_or_else(|| format!("{response:#}"), |text| String::from_utf8_lossy(&text).into_owned()),
-    );
+    terminal.print(&text.map_or_else(
+        || format!("{response:#}"),
+        |text| terminal.with_account_flags(&String::from_utf8_lossy(&text)),
+    ));
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::release::{ACCEPTED_BY, Deployed, HandBack};
-use cdkd_core::revision::restore::LossReport;
+
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
 use serde_json::json;
@@ -295,8 +295,10 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
 async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
     // An earlier installation cannot tell. The run that forgets the stacks looks again.
     let lost = client.lost_records().await.unwrap_or_default();
-    if let Some(LossReport { key, problem }) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
-        return Err(Error::with_code(Code::StateRecordLost, problem.describe(key)).hint(problem.hint(key)));
+    if let Some(lost) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
+        return Err(
+            Error::with_code(Code::StateRecordLost, lost.problem.describe(&lost.key)).hint(lost.hint())
+        );
     }
 
     let twin = client.twins(keys).await?.into_iter().find(|twin| twin.shared.is_empty());

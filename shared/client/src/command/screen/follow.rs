@@ -188,7 +188,8 @@ async fn follow_as(
     ));
     let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
     let heading = Some(format!("run {}{kind}", show::short(name)));
-    let mut work = RunView { heading, constructs: names, ..RunView::default() };
+    let mut work =
+        RunView { run: show::short(name).to_owned(), heading, constructs: names, ..RunView::default() };
     if !terminal.is_for_tentative_run() {
         work.print_heading(terminal);
     }
@@ -403,6 +404,8 @@ fn deleted_ids<'s>(done: &'s [DoneStep], failed: &'s [DoneStep]) -> Vec<&'s str>
 /// What a run has done so far.
 #[derive(Default)]
 struct RunView {
+    /// The name of the run, as other commands take it.
+    run: String,
     /// The line with the id of the run, until it is printed.
     heading: Option<String>,
     /// The folders of the stacks, once they are known.
@@ -550,7 +553,7 @@ impl RunView {
                 let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation));
                 let name = name_of(stack);
                 let resource = self.constructs.name(stack, &step.address);
-                let outlook = awaited(step).unwrap_or_else(|| format!("takes about {takes}"));
+                let outlook = awaited(step, &self.run).unwrap_or_else(|| format!("takes about {takes}"));
                 lines.push(format!("{name}  working on {resource}{of_type}, which {outlook}"));
             }
         }
@@ -623,7 +626,7 @@ impl RunView {
                 let name = self.constructs.name(stack, &step.address);
                 let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
                 if let Some(awaited) =
-                    awaited(step).filter(|_| step.awaits_service || took > about.max(SURVEY))
+                    awaited(step, &self.run).filter(|_| step.awaits_service || took > about.max(SURVEY))
                 {
                     resource = format!("{resource}  {awaited}");
                 }
@@ -651,7 +654,7 @@ impl RunView {
 }
 
 /// Says what a step waits for, if no estimate can tell when it ends.
-fn awaited(step: &RunningStep) -> Option<String> {
+fn awaited(step: &RunningStep, run: &str) -> Option<String> {
     if step.awaits_service {
         return Some("waits for AWS to finish a change that cannot be cancelled".to_owned());
     }
@@ -659,7 +662,7 @@ fn awaited(step: &RunningStep) -> Option<String> {
         return Some(format!(
             "waits for its handler to respond until {}; to stop waiting, run {}",
             format_time(deadline),
-            NextCommand::cancel(None)
+            NextCommand::cancel(run)
         ));
     }
     matches!(step.operation, None | Some(Work::Recover))

@@ -1,4 +1,4 @@
-//! Tests that the parser takes every command that a message names.
+//! Tests that every command in a message is a `NextCommand`, and that the parser takes it.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,7 +9,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_test_support::workspace;
 use clap::error::ErrorKind;
 
-use crate::config::parse;
+use crate::config::{definition, parse};
 
 /// Returns a command from each constructor, with each flag that a hint adds to it.
 fn samples() -> Vec<NextCommand> {
@@ -21,11 +21,15 @@ fn samples() -> Vec<NextCommand> {
         NextCommand::accept_state(key),
         NextCommand::adopt(stacks),
         NextCommand::adopt_named(["Api"], "eu-west-1"),
+        NextCommand::as_typed(["--profile", "my prod", "release", "Dev/*"]),
         NextCommand::bootstrap(None),
-        NextCommand::bootstrap_with_bucket("eu-west-1", "NAME"),
-        NextCommand::cancel(None),
-        NextCommand::cancel(Some(execution)),
+        NextCommand::cancel(execution),
         NextCommand::deploy().with_plan("4f1c"),
+        NextCommand::deploy()
+            .with_app_arguments(["../shop", "Dev/*"])
+            .with_context("stage=dev")
+            .finding_moves(),
+        NextCommand::deploy().with_app("npx tsx app.ts").in_region("eu-west-1"),
         NextCommand::destroy(stacks).retaining("Files"),
         NextCommand::destroy(stacks).retaining_all(),
         NextCommand::destroy_bootstrap("eu-west-1"),
@@ -35,12 +39,14 @@ fn samples() -> Vec<NextCommand> {
             .with_plan("4f1c"),
         NextCommand::drift(stacks),
         NextCommand::explain("StackLocked"),
+        NextCommand::gc(),
+        NextCommand::help("local exec"),
+        NextCommand::help("release"),
         NextCommand::history(stacks),
         NextCommand::import(key),
         NextCommand::install().with_parameter("ReviewedStacks", "Prod-*, Shared"),
         NextCommand::install_with_trust("123456789012"),
         NextCommand::list(),
-        NextCommand::local_exec(),
         NextCommand::logs(execution),
         NextCommand::plan(),
         NextCommand::release(stacks),
@@ -57,6 +63,7 @@ fn samples() -> Vec<NextCommand> {
         NextCommand::rollback_to(stacks, "4f2a91c7~1").updating_consumers(),
         NextCommand::runs(),
         NextCommand::scrub(),
+        NextCommand::state_info(),
         NextCommand::status(),
         NextCommand::synth(Some("my app")).with_output("build/cdk.out"),
         NextCommand::unlock(key),
@@ -72,8 +79,10 @@ fn the_parser_takes_each_hinted_command_from_a_shell() {
         let output = std::process::Command::new("/bin/sh").args(["-c", &script]).output().unwrap();
         let words = String::from_utf8(output.stdout).unwrap();
 
-        let parsed = parse(words.lines().map(OsString::from));
-        assert!(parsed.is_ok(), "{command}: {}", parsed.err().unwrap());
+        let refusal = parse(words.lines().map(OsString::from))
+            .err()
+            .filter(|error| error.kind() != ErrorKind::DisplayHelp);
+        assert!(refusal.is_none(), "{command}: {}", refusal.unwrap());
     }
 }
 
@@ -91,27 +100,51 @@ fn each_constructor_has_a_sample() {
     }
 }
 
-/// Help texts, and sentences about a command as such, name commands without any values.
 #[test]
-fn a_command_in_free_text_has_no_values_and_only_flags_that_exist() {
-    let mut count = 0;
+fn no_command_is_free_text() {
+    let root = definition();
     let mut problems = Vec::new();
-    for (path, code) in code_of_product() {
-        for rest in code.split("`cdkdctl ").skip(1) {
-            let command = rest.split('`').next().unwrap();
-            let words = ["cdkdctl"].into_iter().chain(command.split_whitespace());
-            let kind = parse(words.map(OsString::from)).err().map(|error| error.kind());
+    let mut sentences = 0;
 
-            if command.contains('{') {
-                problems.push(format!("{}: make `cdkdctl {command}` a `NextCommand`", path.display()));
-            } else if matches!(kind, Some(ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand)) {
-                problems.push(format!("{}: the parser refuses `cdkdctl {command}`", path.display()));
+    for (path, code) in code_of_product() {
+        for (start, program) in code.match_indices("cdkdctl ") {
+            let rest = &code[start + program.len()..];
+            let word = rest.split([' ', '`', '"', '\\']).next().unwrap();
+
+            let is_command =
+                code[..start].ends_with('`') || word.starts_with('-') || root.find_subcommand(word).is_some();
+            // A heading names the command that has written a report, and `contains` only looks for one.
+            let is_printed = !code[..start].ends_with("# ") && !code[..start].ends_with("contains(\"");
+            if is_command && is_printed {
+                problems.push(format!("{}: make `cdkdctl {word}` a `NextCommand`", path.display()));
             }
-            count += 1;
+            sentences += 1;
         }
     }
     assert!(problems.is_empty(), "{problems:#?}");
-    assert!(count >= 10, "{count} commands were found");
+    assert!(sentences > 0, "the search finds nothing");
+}
+
+#[test]
+fn no_command_has_a_placeholder() {
+    let mut problems = Vec::new();
+    let mut commands = 0;
+
+    for (path, code) in code_of_product() {
+        for rest in code.split("NextCommand::").skip(1) {
+            let statement = rest.split([';', '}']).next().unwrap();
+            for literal in statement.split('"').skip(1).step_by(2) {
+                let word = literal.trim_end_matches("~1");
+                if word.len() > 1 && word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_') {
+                    problems
+                        .push(format!("{}: fill in `{literal}`, or hint another command", path.display()));
+                }
+            }
+            commands += 1;
+        }
+    }
+    assert!(problems.is_empty(), "{problems:#?}");
+    assert!(commands >= 100, "{commands} commands were found");
 }
 
 /// Returns the source files of the product, without their comments and tests.

@@ -81,7 +81,7 @@ async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bo
         terminal.announce(&format!(
             "warning: the run may still be queued, and start later: {}; to remove it, run {}",
             error.message,
-            NextCommand::cancel(Some(execution))
+            NextCommand::cancel(execution)
         ));
         false
     })
@@ -104,7 +104,7 @@ async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal
         Error::with_code(Code::StillRunning, "the run continues").hint(format!(
             "{} shows its progress again, and {} cancels it",
             NextCommand::logs(name),
-            NextCommand::cancel(Some(name))
+            NextCommand::cancel(name)
         ))
     };
     if !std::io::stdin().is_terminal() {

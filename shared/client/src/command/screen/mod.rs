@@ -2,6 +2,7 @@
 //!
 //! The text of a plan is made in [`cdkd_core::render`]. Start with `terminal`.
 
+mod account_flags;
 mod estimate;
 pub(super) mod follow;
 pub(super) mod help;
@@ -11,5 +12,4 @@ pub(super) mod interrupt;
 pub(super) mod leave;
 pub(super) mod print;
 pub(super) mod show;
-mod sign_in_flags;
 pub(super) mod terminal;

@@ -129,7 +129,7 @@ pub fn plain(value: &Value) -> String {
 
 /// Colors the lines of a plan by what they say about a resource.
 pub fn colored_plan(plan: &str, terminal: &Terminal) -> String {
-    colored_lines(plan, |color, line| terminal.paint_result(color, line))
+    colored_lines(&terminal.with_account_flags(plan), |color, line| terminal.paint_result(color, line))
 }
 
 pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> String {

@@ -15,8 +15,8 @@ use console::{Term, truncate_str};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::config::Config;
+use crate::screen::account_flags::AccountFlags;
 use crate::screen::show;
-use crate::screen::sign_in_flags::SignInFlags;
 
 /// How often the progress is redrawn while nothing new is known.
 const TICK: Duration = Duration::from_millis(100);
@@ -54,7 +54,7 @@ pub struct Terminal {
     run_is_tentative: bool,
     /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
     has_named_explain: Arc<AtomicBool>,
-    sign_in_flags: SignInFlags,
+    account_flags: AccountFlags,
 }
 
 /// How text is written to the standard output or the standard error.
@@ -149,7 +149,7 @@ impl Terminal {
             results: OutputStyle::detect(&Term::stdout(), config.no_color),
             run_is_tentative: false,
             has_named_explain: Arc::default(),
-            sign_in_flags: SignInFlags::new(config),
+            account_flags: AccountFlags::new(config),
         }
     }
 
@@ -215,12 +215,12 @@ impl Terminal {
 
     /// Breaks a sentence of a result into lines that fit.
     pub fn fit_result(&self, prose: &str) -> String {
-        self.results.fit(&self.with_sign_in_flags(prose))
+        self.results.fit(&self.with_account_flags(prose))
     }
 
-    /// Adds the profile and the role of the command line to the commands that a text names.
-    pub fn with_sign_in_flags(&self, text: &str) -> String {
-        self.sign_in_flags.add_to(text)
+    /// Adds the profile, the role and the region of this command to the commands that a text names.
+    pub fn with_account_flags(&self, text: &str) -> String {
+        self.account_flags.add_to(text)
     }
 
     /// Prints a sentence about the progress.
@@ -232,7 +232,7 @@ impl Terminal {
 
     /// Prints a sentence to the standard error, even if no progress is shown.
     pub fn announce(&self, sentence: &str) {
-        let sentence = self.with_sign_in_flags(sentence);
+        let sentence = self.with_account_flags(sentence);
         self.log(&self.progress.render(&self.progress.fit(&format!("{}{sentence}", self.prefix))));
     }
 
@@ -249,6 +249,7 @@ impl Terminal {
 
     /// Prints a plan about which somebody has to decide. It is no result of the command.
     pub fn announce_plan(&self, plan: &str) {
+        let plan = &self.with_account_flags(plan);
         self.log(&self.progress.render(&show::colored_lines(plan, |color, line| self.paint(color, line))));
     }
 
@@ -291,6 +292,7 @@ impl Terminal {
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
     pub fn row(&self, row: &str) {
         if !self.quiet {
+            let row = self.with_account_flags(row);
             self.log(&self.progress.cut(&format!("{}{}", self.prefix, row.replace('\n', "\\n"))));
         }
     }
@@ -298,7 +300,8 @@ impl Terminal {
     /// Shows lines at the bottom until the next ones replace them. What does not fit on a line is cut off.
     pub fn status(&self, lines: &str) {
         if let Some(live) = &self.live {
-            let lines: Vec<_> = lines.lines().map(|line| self.progress.cut(line)).collect();
+            let lines: Vec<_> =
+                self.with_account_flags(lines).lines().map(|line| self.progress.cut(line)).collect();
             live.enable_steady_tick(TICK);
             live.set_message(lines.join("\n"));
         }
@@ -351,7 +354,7 @@ impl Terminal {
         }
         lines
             .iter()
-            .map(|line| self.progress.render(&self.progress.fit(&self.with_sign_in_flags(line))))
+            .map(|line| self.progress.render(&self.progress.fit(&self.with_account_flags(line))))
             .collect::<Vec<_>>()
             .join("\n")
     }

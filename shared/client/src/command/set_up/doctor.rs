@@ -66,7 +66,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     } else {
         for finding in &findings {
             let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
-            let message = finding.message.replace('\n', "\n    ");
+            let message = terminal.with_account_flags(&finding.message).replace('\n', "\n    ");
             terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
         }
     }
@@ -159,13 +159,22 @@ fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
     let mut findings = Vec::new();
 
     for rule in ["SavedPlanStacks", "NamedDataLossStacks", "ReviewedStacks"] {
-        let patterns = parameters.get(rule).into_iter().flat_map(|list| list.split(',')).map(str::trim);
-        for pattern in patterns.filter(|pattern| !pattern.is_empty() && !can_match_stack(pattern)) {
+        let list = parameters.get(rule).into_iter().flat_map(|list| list.split(','));
+        let patterns: Vec<&str> = list.map(str::trim).filter(|pattern| !pattern.is_empty()).collect();
+
+        // CDK names the stacks of a stage by their paths, with hyphens.
+        let corrected: Vec<String> = patterns.iter().map(|pattern| pattern.replace('/', "-")).collect();
+        let remedy = if corrected.iter().all(|pattern| can_match_stack(pattern)) {
+            format!("change it with {}", NextCommand::install().with_parameter(rule, &corrected.join(",")))
+        } else {
+            "correct that parameter of the installation".to_owned()
+        };
+
+        for pattern in patterns.iter().filter(|pattern| !can_match_stack(pattern)) {
             findings.push(Finding::problem(format!(
                 "`{}` in {rule} can match no stack: rules take the names of stacks in AWS, such as `Prod-*` for the stage `Prod`; \
-                 change it with {}",
-                one_line(pattern),
-                NextCommand::install().with_parameter(rule, "PATTERNS")
+                 {remedy}",
+                one_line(pattern)
             )));
         }
     }
@@ -199,12 +208,6 @@ fn check_stack(installation: Option<&Installation>) -> Finding {
 }
 
 /// Other versions work together, so a difference fails no pipeline.
-/// Reads a stack as the functions write it, such as `Api (eu-west-1)`.
-fn parse_stack(text: &str) -> Option<RecordKey> {
-    let (stack, region) = text.strip_suffix(')')?.split_once(" (")?;
-    RecordKey::parse(stack, region).ok()
-}
-
 fn check_version(version: &str, commit: Option<&str>) -> Finding {
     let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
     if installed == RELEASE {
@@ -225,14 +228,10 @@ fn check_info(
 
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");
-        let mut message = format!("these state records cannot be read: {names}");
-        if let Some(first) = unreadable.first().and_then(|name| parse_stack(name)) {
-            message = format!(
-                "{message}; if the record of {first} is damaged, {} restores it",
-                NextCommand::restore_state(&first)
-            );
-        }
-        findings.push(Finding::problem(message));
+        findings.push(Finding::problem(format!(
+            "these state records cannot be read: {names}; {} says how to repair a damaged one",
+            NextCommand::status()
+        )));
     }
     for RegionInfo { region, asset_bucket_exists, container_repo_exists, error, .. } in assets {
         let storage = format!("asset storage of {region}");

@@ -131,10 +131,9 @@ impl Install {
         if let Some(bucket) = bootstrap["assets"]["assetBucket"].as_str() {
             terminal.print(&format!("File assets are published to the bucket `{bucket}`."));
         }
-        terminal.print(&format!(
-            "Deploy an app with {}, in the folder with its `cdk.json`.",
-            NextCommand::deploy()
-        ));
+        let next_step =
+            format!("Deploy an app with {}, in the folder with its `cdk.json`.", NextCommand::deploy());
+        terminal.print(&terminal.with_account_flags(&next_step));
         Ok(())
     }
 }
@@ -318,6 +317,7 @@ impl Uninstall {
 
         // The parameters are gone with the stack, also if its delete is interrupted.
         if let Some(command) = command_to_install_again(&client).await? {
+            let command = terminal.with_account_flags(&command);
             terminal.print(&format!(
                 "This command installs cdkd with the same rules and settings again:\n{command}"
             ));

@@ -256,7 +256,7 @@ pub(crate) fn failed_call(
 
     let hint: &str = match code {
         _ if operation == Operation::Delete && message.contains("not empty") => &format!(
-            "empty it and run the same command again, or keep it with {retain} or `RemovalPolicy.RETAIN`"
+            "empty it and run the same command again, or keep it with `RemovalPolicy.RETAIN`; to destroy the whole stack but keep this resource, run {retain}"
         ),
         _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => &format!(
             "an earlier delete of this resource failed, so it cannot be updated; replace it by deploying \
@@ -280,8 +280,8 @@ pub(crate) fn failed_call(
             "AWS rejected the request; correct what its message names, and try again"
         }
         "HandlerNotAsked" if operation == Operation::Delete => &format!(
-            "cdkd could not invoke the custom resource's provider; deploy the provider again, or leave \
-             the resource behind with {retain}"
+            "cdkd could not invoke the custom resource's provider; deploy the provider again. To destroy the \
+             whole stack but leave this resource behind, run {retain}"
         ),
         "HandlerFailed" | "HandlerSilent" | "HandlerNotAsked" => {
             "this error comes from the handler of the custom resource; see its log in CloudWatch, fix \

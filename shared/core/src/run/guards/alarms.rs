@@ -16,16 +16,38 @@ pub enum AlarmProblem {
 }
 
 impl AlarmProblem {
-    /// Returns the error of a deploy that has not changed anything yet.
-    pub(crate) fn before_deploy(&self, stacks: &[RecordKey]) -> Error {
-        Error::new(Code::AlarmTriggered, format!("{self}. It is a rollback trigger of the stacks, so nothing is deployed")).hint(format!(
-            "to deploy anyway, pass other alarms or `none` to `--rollback-trigger-alarm-arns`; to undo the last deploy, run {}",
-            NextCommand::rollback(stacks)
-        ))
+    /// Returns the error of a deploy that has not changed anything yet. `deployed` are those of its stacks that exist.
+    pub(crate) fn before_deploy(&self, deployed: &[RecordKey]) -> Error {
+        let mut hint =
+            "to deploy anyway, pass other alarms or `none` to `--rollback-trigger-alarm-arns`".to_owned();
+
+        // A rollback helps neither with an alarm that does not exist, nor before the first deploy.
+        if !matches!(self, Self::Missing(_)) && !deployed.is_empty() {
+            hint = format!("{hint}; to undo the last deploy, run {}", NextCommand::rollback(deployed));
+        }
+        let message = format!("{self}. It is a rollback trigger of the stacks, so nothing is deployed");
+        Error::new(Code::AlarmTriggered, message).hint(hint)
     }
 
     /// Returns the error of a deploy that has begun to change its stacks.
     pub fn during_deploy(&self) -> Error {
         Error::new(Code::AlarmTriggered, format!("{self}, so the deploy has failed"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_is_hinted_only_where_it_can_quiet_the_alarm() {
+        let deployed = [RecordKey::parse("Api", "eu-west-1").unwrap()];
+        let hints_rollback = |problem: AlarmProblem, stacks: &[RecordKey]| {
+            problem.before_deploy(stacks).hint_text().unwrap().contains("cdkdctl rollback")
+        };
+
+        assert!(hints_rollback(AlarmProblem::Alarm("errors".into()), &deployed));
+        assert!(!hints_rollback(AlarmProblem::Alarm("errors".into()), &[]));
+        assert!(!hints_rollback(AlarmProblem::Missing("errors".into()), &deployed));
     }
 }

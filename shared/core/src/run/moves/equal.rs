@@ -70,15 +70,24 @@ impl Ambiguity {
         let list = |locations: &[ResourceLocation]| {
             locations.iter().map(|location| format!("`{location}`")).collect::<Vec<_>>().join(", ")
         };
-        let is_lost = self.from.iter().any(|location| !allowed.contains(&location.to_string()));
-        (is_lost && holds_data(&self.type_name)).then(|| {
-            Error::new(Code::CannotMove, format!(
-                "cannot determine which of {} becomes which of {}: these resources look renamed or moved, but have \
-                 identical properties", list(&self.from), list(&self.to)))
-                .hint(
-                    "list the old and new logical ids in a mapping file, as for `cdk refactor`, and deploy with \
-                     `--moves FILE`; or allow the loss of each old resource with `--allow-data-loss Stack.LogicalId`")
-        })
+        let mut flags = Vec::new();
+        for name in self.from.iter().map(ToString::to_string).filter(|name| !allowed.contains(name)) {
+            flags.push(format!("--allow-data-loss {name}"));
+        }
+        if flags.is_empty() || !holds_data(&self.type_name) {
+            return None;
+        }
+
+        let message = format!(
+            "cannot determine which of {} becomes which of {}: these resources look renamed or moved, but have identical properties",
+            list(&self.from),
+            list(&self.to)
+        );
+        Some(Error::new(Code::CannotMove, message).hint(format!(
+            "list the old and new logical ids in a mapping file, as for `cdk refactor`, and deploy with `--moves FILE`; \
+             or allow the loss of the old resources with `{}`",
+            flags.join(" ")
+        )))
     }
 }
 

@@ -227,7 +227,7 @@ impl WaitingRun {
                 format_time(first.since),
             ),
         )
-        .hint(format!("wait for that execution, or stop it with {}", NextCommand::cancel(Some(execution))))
+        .hint(format!("wait for that execution, or stop it with {}", NextCommand::cancel(execution)))
         .detail("holder", execution.as_str())
         .detail("operation", first.operation.name())
         .detail("since", first.since);

@@ -29,8 +29,8 @@ fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
     }
 
     Some(format!(
-        "CloudFormation cannot import `{}` ({}), so you cannot return the stack to CloudFormation with \
-         `cdkdctl release` while it has this resource; deploys are not affected",
+        "CloudFormation cannot import `{}` ({}), so you cannot return the stack to CloudFormation \
+         while it has this resource; deploys are not affected",
         step.id, step.type_name
     ))
 }
@@ -62,7 +62,7 @@ fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
 
     Some(format!(
         "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}; this matters \
-         only if you return the stack to CloudFormation, because `cdkdctl release` may then be refused",
+         only if you return the stack to CloudFormation, because its release may then be refused",
         step.id
     ))
 }
@@ -83,7 +83,7 @@ fn for_move(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Opti
 
     Some(format!(
         "`{id}` has moved in the app, but stays in the CloudFormation stack `{}` as `{}`; to return the \
-         stack to CloudFormation with `cdkdctl release`, you would have to move it back first",
+         stack to CloudFormation, you would have to move it back first",
         in_cloudformation.stack, in_cloudformation.logical_id
     ))
 }

@@ -1,5 +1,7 @@
 //! Finds in a plan what AWS would refuse in the middle of the deploy.
 
+use serde_json::Value;
+
 use super::validation::location;
 use crate::error::{Code, Error};
 use crate::json;
@@ -11,6 +13,7 @@ use crate::schema::properties::{Mistake, mistakes};
 use crate::schema::{self, changed};
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::Record;
+use crate::text::quoted;
 
 /// What is wrong with the properties of a plan's resources.
 #[derive(Debug, Default)]
@@ -166,14 +169,15 @@ impl FixedName<'_> {
         of_same_type.any(|step| step.identifier.as_ref() == Some(&self.identifier) && step.deletes_early())
     }
 
-    /// Creates the error for a name that is not free.
-    pub fn taken(&self, key: &RecordKey) -> Error {
+    /// Creates the error for a name that is not free. `model` is what Cloud Control has read under that name.
+    pub fn taken(&self, key: &RecordKey, model: &Value) -> Error {
         let Step { type_name, address: logical_id, .. } = self.step;
+        let physical_id = schema::reference(type_name, &self.identifier, model);
         let by_name = if self.is_importable() { "`--import-existing-resources` or " } else { "" };
         let hint = format!(
             "choose another name. If you only renamed the construct, deploy with `--moves auto`; to \
-             import the existing resource, deploy with {by_name}`--adopt {}:{logical_id}=ID`",
-            key.stack
+             import the existing resource, deploy with {by_name}`--adopt {}`",
+            quoted(&format!("{}:{logical_id}={physical_id}", key.stack))
         );
         let message = format!("the name `{}` is taken by an existing {type_name}", self.name);
         Error::new(Code::ProvisioningFailed, message)

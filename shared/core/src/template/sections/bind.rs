@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::parameters::{Parameter, ParameterType};
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::scalar;
 use crate::secrets::dynamic_reference;
@@ -160,11 +161,24 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
                 }
                 bound.sources.insert(name.clone(), source);
             }
+            Err(error) if error.code() == Code::MissingParameter => {
+                errors.push(error.hint(how_to_give_value(&template.stack, name)).location(&at));
+            }
             Err(error) => errors.push(error.location(&at)),
         }
     }
     Error::all(errors)?;
     Ok(bound)
+}
+
+fn how_to_give_value(stack: &str, parameter: &str) -> String {
+    let (root, _) = StackPath::split_stack_name(stack);
+    if root != stack {
+        return "pass it a value from the parent stack, or give it a default".to_owned();
+    }
+    format!(
+        "give it a value with `--parameters {stack}:{parameter}=VALUE`, or under `parameters` in the input"
+    )
 }
 
 /// Returns an error for each name in `sources` that the template does not declare.
@@ -215,10 +229,6 @@ pub(crate) fn choose_value(
         .or_else(|| Some((ParameterOrigin::Default, default.as_ref()?)))
         .ok_or_else(|| {
             Error::new(Code::MissingParameter, format!("parameter `{name}` has no value and no default"))
-                .hint(format!(
-                    "give it a value with `--parameters STACK:{name}=VALUE`, or under `parameters` in \
-                     the input of the execution"
-                ))
         })?;
     let node = parse_value(name, parameter, written)?;
     refuse_plaintext(name, parameter, &node, true, "value")?;

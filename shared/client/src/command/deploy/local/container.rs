@@ -60,7 +60,7 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
         }
         ImageSource::Executable(_) => Err(Error::with_code(
             Code::UnsupportedAsset,
-            "the image asset is built by a custom command, which `cdkdctl local` does not support",
+            "the image asset is built by a custom command, which is not supported on this machine",
         )),
     }
 }

@@ -1,12 +1,14 @@
 //! What a release says before it begins: its plan, its question, and how to accept its obstacles.
 
 use cdkd_client::{Client, Error, Result};
+use cdkd_core::NextCommand;
+use cdkd_core::next_command::split_words;
 use cdkd_core::release::{
     ACCEPTED_BY, AddedStatements, Deployed, Effects, HandBack, RecreatedResource, import_may_write,
 };
 use cdkd_core::resource_types::{SecondCreate, second_create};
 use cdkd_core::schema::{is_custom, is_expanded};
-use cdkd_core::text::{one_line, quoted, several};
+use cdkd_core::text::{one_line, several};
 
 /// The release of one stack or nested stack.
 pub struct Summary<'p> {
@@ -165,23 +167,24 @@ pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
         return Err(error);
     }
 
-    let command = command_with(flags);
+    let command = command_with(&flags);
     let hint = if is_only_one {
-        format!("{}; the whole command is `{command}`", error.hint.as_deref().unwrap_or_default())
+        format!("{}; the whole command is {command}", error.hint.as_deref().unwrap_or_default())
     } else if has_others {
-        format!("fix the problems that no flag can override, and accept the others with `{command}`")
+        format!("fix the problems that no flag can override, and accept the others with {command}")
     } else {
-        format!("fix these problems, or accept all of them with `{command}`")
+        format!("fix these problems, or accept all of them with {command}")
     };
     Err(error.hint(hint))
 }
 
 /// Returns the command as it was typed, with more flags.
-fn command_with(flags: Vec<String>) -> String {
-    let mut words = vec!["cdkdctl".to_owned()];
-    words.extend(std::env::args_os().skip(1).map(|word| quoted(&word.to_string_lossy())));
+fn command_with(flags: &[String]) -> NextCommand {
+    let mut words: Vec<String> =
+        std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
 
+    // The values of the flags are quoted for a shell already.
     let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    words.splice(end_of_flags..end_of_flags, flags);
-    words.join(" ")
+    words.splice(end_of_flags..end_of_flags, split_words(&flags.join(" ")));
+    NextCommand::as_typed(words.iter().map(String::as_str))
 }

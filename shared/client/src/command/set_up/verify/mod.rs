@@ -226,8 +226,9 @@ impl Verify {
             "This deploys sample apps to account {account}, region {region}, and destroys them again:\n\n{}\n\nThe names of the stacks \
              begin with `{prefix}`. It takes an estimated {minutes} minutes, and costs a few cents: most is free below some thousand \
              calls, and the VPC endpoint of `shop` costs 0.02 USD per hour. Log groups that functions create stay, as they do with \
-             CloudFormation, and assets stay until `cdkdctl gc`.\n\n{slow}",
-            lines.join("\n")
+             CloudFormation, and assets stay until {} deletes them.\n\n{slow}",
+            lines.join("\n"),
+            NextCommand::gc()
         ))
     }
 }

@@ -191,9 +191,8 @@ impl RunPlan<'_> {
         }
         if step.operation == Operation::Replace && abandons_data(step) {
             return Some(format!(
-                "to get the stateful resource of an earlier deploy back, find that deploy with {}, and run {}; otherwise ",
-                NextCommand::history([key]),
-                NextCommand::rollback_to([key], "RUN")
+                "to get the stateful resource of an earlier deploy back, roll back to that deploy, which {} lists; otherwise ",
+                NextCommand::history([key])
             ));
         }
         if let Some(leftover) = step.before.as_ref().filter(|state| state.failed_delete().is_some()) {

@@ -30,7 +30,7 @@ use crate::stack_plan::{Operation, Plan, Step, changes_permissions};
 use crate::state::Record;
 
 const HINT_OF_DESTROY: &str =
-    "run the command with `--dry-run`, which prints a plan and its id; then run it again with `--plan ID`";
+    "run the command with `--dry-run`, which prints a plan and its id; then give that id to `--plan`";
 
 /// The refusals of a plan, and the results that the steps of its stacks need if there are none.
 #[derive(Debug, Default)]
@@ -124,13 +124,8 @@ pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
 }
 
 fn needs_approval(reason: &str) -> Error {
-    Error::new(Code::ApprovalRequired, format!("the deploy needs an approval, because {reason}")).hint(
-        format!(
-            "read the plan that {} prints, and deploy it with {}",
-            NextCommand::plan(),
-            NextCommand::deploy().with_plan("ID")
-        ),
-    )
+    Error::new(Code::ApprovalRequired, format!("the deploy needs an approval, because {reason}"))
+        .hint(format!("read the plan that {} prints, and run the command at its end", NextCommand::plan()))
 }
 
 fn not_imported(key: &RecordKey) -> Error {
@@ -338,8 +333,13 @@ impl Judge<'_> {
             return;
         }
         self.saved_plan(&changing);
+
+        let mut deployed = Vec::new();
+        for stack in plan.stacks.iter().filter(|stack| stack.record().was_deployed()) {
+            deployed.extend(changing.iter().find(|key| *key == stack.key()).cloned());
+        }
         self.verdict.refuse(self.external.alarm.clone().map(|found| match found {
-            Ok(problem) => problem.before_deploy(&changing),
+            Ok(problem) => problem.before_deploy(&deployed),
             Err(error) => error,
         }));
         let Some(function) = guards.rules.reviewer(&changing) else { return };
@@ -361,9 +361,8 @@ impl Judge<'_> {
         }
         let is_destroy = matches!(plan.config.task, Task::Destroy(_));
         let hint_of_deploy = format!(
-            "make a plan with {}, or by adding `--dry-run` to this command, and then run {}",
-            NextCommand::plan(),
-            NextCommand::deploy().with_plan("ID")
+            "make a plan with {}, or by adding `--dry-run` to this command, and then run the command at its end",
+            NextCommand::plan()
         );
         let hint = if is_destroy { HINT_OF_DESTROY } else { &hint_of_deploy };
         let Some(refusal) = guards.rules.refuse_unsaved(changing, hint) else { return };
@@ -405,6 +404,19 @@ impl RunPlan<'_> {
         self.stacks.iter().filter_map(|stack| self.protection(stack))
     }
 
+    /// Says how to start this rollback again after another deploy, when "the last deploy" has become that one.
+    fn same_rollback(&self) -> String {
+        let Some(resources) = self.deployments().find_map(|deployment| deployment.stack.rollback_resources())
+        else {
+            let leaving = self.stacks.iter().filter(|stack| stack.reason() == StackReason::Leaving);
+            return format!("run {}", NextCommand::destroy(leaving.map(StackPlan::key)));
+        };
+
+        // Without names, the command would also take the stacks of that run which this rollback leaves out.
+        let returning = self.stacks.iter().filter(|stack| stack.reason() != StackReason::Follower);
+        format!("run {}", NextCommand::rollback_to(returning.map(StackPlan::key), &resources.point.name()))
+    }
+
     /// Refuses to remove a stack with termination protection (requirement P13). For the source of a move, the moves decide.
     fn protection(&self, stack: &StackPlan) -> Option<Error> {
         if stack.reason() != StackReason::Leaving {
@@ -416,16 +428,11 @@ impl RunPlan<'_> {
             Action::Destroy | Action::Expire => Some(error),
             // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
             Action::Rollback if stack.record().is_new() => None,
-            Action::Rollback => {
-                let rollback_resources = self.deployments().find_map(|deployment| deployment.stack.rollback_resources());
-                let rollback_to =
-                    rollback_resources.map_or_else(|| "RUN~1".to_owned(), |rollback_resources| rollback_resources.point.name());
-                Some(error.hint(format!(
-                    "the rollback would destroy this stack: roll back only the other stacks, or deploy it with \
-                     `terminationProtection: false` and then run {}",
-                    NextCommand::rollback_to([], &rollback_to)
-                )))
-            }
+            Action::Rollback => Some(error.hint(format!(
+                "the rollback would destroy this stack: roll back only the other stacks, or deploy it with \
+                 `terminationProtection: false` and then {}",
+                self.same_rollback()
+            ))),
             Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(
                 "this deploy would destroy the stack, which has left the app: put it back, and deploy it once with \
                  `terminationProtection: false`",

@@ -115,7 +115,7 @@ fn owned_by_cloudformation_error(key: &RecordKey, shared: &SharedWithCloudFormat
     let message = format!("{key} cannot delete `{physical_id}`, because CloudFormation also manages it");
     let hint = if owner == name.as_str() {
         format!(
-            "a transfer of the stack between cdkd and CloudFormation was interrupted; finish it with {} to end up in \
+            "if a transfer of the stack between cdkd and CloudFormation was interrupted, finish it with {} to end up in \
              CloudFormation, or with {} to end up in cdkd",
             NextCommand::release([key]),
             NextCommand::adopt([key])
