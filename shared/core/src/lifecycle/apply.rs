@@ -335,8 +335,8 @@ impl<'d> Deploy<'d> {
         let is_planned = step.operation == Operation::Replace || step.may_replace || is_made_again;
         if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
-                "`{}` ({}) would have to be replaced, which the plan did not show, so cdkd did not \
-                 replace it",
+                "during the deploy, it turned out that `{}` ({}) would have to be replaced, which the plan \
+                 did not show. cdkd stopped, and did not replace it",
                 step.address, step.type_name
             );
             let hint = "undo the change in the app; to replace the resource, give it another logical id";
@@ -404,8 +404,9 @@ impl<'d> Deploy<'d> {
         let mut state = target.noted(state);
         state.note_failed_rollback(&engine.settings.budget.nonce);
         let message = format!(
-            "an earlier deploy failed and may have changed this resource, and that could not be undone: \
-             {}. Each deploy tries again; to replace the resource instead, give it another logical id",
+            "an earlier deploy failed and may have changed this resource. That change could not be undone: \
+             {}. This deploy continues, and the next one tries the undo again. To replace the resource \
+             instead, give it another logical id",
             error.message()
         );
         engine.log.warn(target.address, message);

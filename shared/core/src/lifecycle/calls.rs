@@ -413,8 +413,9 @@ impl Engine<'_> {
             self.log.warn(
                 address,
                 format!(
-                    "cdkd could not confirm whether `{address}` was created; look for an unmanaged \
-                     resource {sign}, and delete it if there is one"
+                    "cdkd could not confirm whether `{address}` was created, so AWS may have a copy that \
+                     belongs to no stack. Look for a resource {sign}, and delete it if the stack does not \
+                     list it"
                 ),
             );
             return Ok(Err(refused));

@@ -182,9 +182,9 @@ impl Engine<'_> {
 
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     format!(
-        "{} of `{address}` is treated as unchanged, because a secret scan (scrub) may have replaced its stored \
-         value with a reference to a secret. If you did change this value in the app, change the \
-         resource once more to apply it",
+        "{} of `{address}` is treated as unchanged. cdkd cannot compare it, because a secret scan (scrub) \
+         may have removed the deployed value from the state. No action is needed unless you changed this \
+         value in the app. In that case, change the resource once more and deploy",
         name_values(&[pointer.to_owned()])
     )
 }
@@ -239,13 +239,14 @@ fn refuse_loss(
 
     let id = target.address;
     let message = format!(
-        "{} of `{id}` ({}) is treated as a secret, and {why}; a change would {loss}, so cdkd stopped",
+        "{} of `{id}` ({}) is treated as a secret, and {why}. A change would {loss}, so cdkd stopped and \
+         left the resource as it is",
         name_values(pointers),
         target.type_name()
     );
     let hint = format!(
-        "to keep the resource, set the value in the app and in the secret to the deployed one (if a \
-         custom resource returns it, update that too); to allow the replacement, add `--recreate {id}`"
+        "to keep the resource, put the deployed value back in the app, in the secret, and in any custom \
+         resource that returns the value. To allow the replacement, add `--recreate {id}`"
     );
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
 }

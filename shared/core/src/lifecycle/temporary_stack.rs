@@ -62,8 +62,8 @@ impl Engine<'_> {
         };
         if route == Route::Stack {
             let message = format!(
-                "only CloudFormation can make this change, so cdkd has to import the resource into a \
-                 temporary stack, but {reason}"
+                "the resource was not updated. Only CloudFormation can make this change, so cdkd has to \
+                 import the resource into a temporary stack. That is not possible, because {reason}"
             );
             return Err(failed_call(
                 self.key(),
@@ -80,8 +80,9 @@ impl Engine<'_> {
             self.log.warn(
                 id,
                 format!(
-                    "`{id}` keeps its {kept}, although the template no longer sets it: only \
-                     CloudFormation can remove that, in a temporary stack, but {reason}"
+                    "`{id}` keeps its {kept}, although the template no longer sets it. Only CloudFormation \
+                     can remove the setting. cdkd cannot import the resource into a temporary stack for \
+                     that, because {reason}"
                 ),
             );
         }
@@ -201,8 +202,8 @@ impl Engine<'_> {
         let options = delete.options.join(", ");
         if !delete.has_fallback() {
             let message = format!(
-                "{}; only CloudFormation can delete it with {options}, so cdkd has to import it into a \
-                 temporary stack",
+                "{}. The resource was not deleted. cdkd needed a temporary stack, because only \
+                 CloudFormation can delete it with {options}",
                 error.message()
             );
             return Err(error

@@ -295,8 +295,8 @@ impl Handshake {
                     let found = found.without(|consumer| self.is_inside(consumer));
                     for Consumer { export, key, .. } in &found.consumers {
                         result.warnings.push(format!(
-                            "the value of export `{export}` changes; {key} keeps the old one until you \
-                             deploy that stack again"
+                            "the value of export `{export}` changes. {key} imports it, and keeps the old \
+                             value until you deploy that stack again"
                         ));
                     }
                 }

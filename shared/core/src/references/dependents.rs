@@ -396,9 +396,7 @@ impl DependentStack {
                 format!("was last deployed with an earlier value of `{export}` that refers to")
             }
             How::MayHold => {
-                format!(
-                    "was last deployed with an earlier value of `{export}` that is no longer known, and that may refer to"
-                )
+                format!("was last deployed with an earlier, unknown value of `{export}` that may refer to")
             }
             How::Exports => format!("exports `{export}`, which refers to"),
         };
@@ -435,8 +433,8 @@ impl Dependents {
             self.dependents.iter().take(scan::NAMED).map(|dependent| dependent.stacks(producer)).collect();
 
         let hint = format!(
-            "deploy these stacks too, so that they get the new values: add `--update-consumers` to your deploy. If \
-             they are no longer needed, destroy them: {}",
+            "add `--update-consumers` to your deploy, which also gives these stacks the new values. If they \
+             are no longer needed, destroy them: {}",
             scan::destroy_commands(self.dependents.iter().map(|dependent| &dependent.consumer.key))
         );
         Err(scan::refusal(producer, &scan, message).hint_to_destroy_consumers(hint).detail("chains", chains))

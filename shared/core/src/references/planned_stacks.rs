@@ -219,9 +219,9 @@ impl PlannedStacks {
             }
         };
         let names = names.iter().map(|name| name.as_str());
-        found
-            .map(Some)
-            .ok_or_else(|| missing_output(source, &name.into(), " after this deploy: it will have", names))
+        let lead_in =
+            format!(" in its new template, but `{}` reads that output. The template has", own.stack);
+        found.map(Some).ok_or_else(|| missing_output(source, &name.into(), &lead_in, names))
     }
 }
 
@@ -377,7 +377,7 @@ mod tests {
         // An output cannot be read if this run takes it away, even though it is on record.
         let error = run.output(&far, &key("P"), "Old").unwrap_err();
         assert_eq!(error.code(), Code::OutputNotFound);
-        assert!(error.message().ends_with("it will have `X`, `o`"), "{error}");
+        assert!(error.message().ends_with("The template has `X`, `o`"), "{error}");
     }
 
     #[test]

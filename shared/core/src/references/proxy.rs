@@ -25,10 +25,11 @@ use crate::template::analysis::account_readers::{READ_BY_OTHERS, has_reader_role
 /// The field in the metadata of a template with which an app asks for a proxy stack.
 pub const REQUEST: &str = "cdkd:proxy-stack";
 /// What a message says to those who have never heard of a proxy stack.
-pub(super) const ABOUT_PROXY: &str = "That is a small stack of the same name, which cdkd keeps up to date";
+pub(super) const ABOUT_PROXY: &str =
+    "cdkd keeps them up to date in a proxy stack, a small CloudFormation stack of the same name";
 /// What a message says about the end of a proxy stack that an adoption has left.
-pub(super) const HOW_TO_END: &str =
-    "to remove it, set `exports: false` in the template metadata `cdkd:proxy-stack`";
+pub(super) const HOW_TO_END: &str = "No action is needed. To remove the proxy stack, set `exports: false` in the template metadata \
+     `cdkd:proxy-stack`";
 /// The field in the metadata of a proxy stack that has the state prefix of its installation.
 const MARK: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.

@@ -208,12 +208,13 @@ impl<'r> Downstream<'r> {
         }
         let names: Vec<String> = outdated.iter().map(ToString::to_string).collect();
         let message = format!(
-            "the old resources of {} were not deleted, because these stacks may still use old values of its outputs: {}",
+            "the old resources of {} were not deleted. Its outputs have changed, and these stacks may still \
+             use the old values: {}",
             self.producer,
             abridged(&names, NAMED, ", ")
         );
         let hint = format!(
-            "deploy these stacks; the next deploy of {} then deletes the old resources",
+            "deploy these stacks. The next deploy of {} then deletes the old resources",
             self.producer
         );
         Err(Error::new(Code::StackHasActiveImportsError, message).hint(hint))
@@ -262,7 +263,7 @@ pub(crate) mod tests {
         assert!(check(Some("new"), |_| true).is_ok());
         for value in [Some("old"), None] {
             let error = check(value, |_| true).unwrap_err();
-            assert!(error.message().ends_with("outputs: Far (us-east-1)"), "{error}");
+            assert!(error.message().ends_with("old values: Far (us-east-1)"), "{error}");
         }
         assert!(check(Some("old"), |stack| *stack != key("Far")).is_ok());
     }

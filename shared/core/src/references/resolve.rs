@@ -311,8 +311,10 @@ impl Resolver {
         let names = quoted(names.iter());
         let own = &self.own;
         let why = error.message();
-        let message =
-            format!("{own} imports {names}, and cdkd cannot determine whether {key} is the exporter: {why}");
+        let message = format!(
+            "{own} imports {names}, and cdkd found no stack that exports that. It could not check the \
+                 exports of {key}: {why}"
+        );
         Error::new(Code::ExportScanIncomplete, message)
             .hint(super::scan::repair_hint(key, error))
             .detail("stack", key.stack.as_str())
@@ -649,9 +651,9 @@ mod tests {
         let error = resolver.scan([(&p, Ok(&good)), (&q, Err(&broken))]).unwrap_err();
         assert_eq!(error.code(), Code::ExportScanIncomplete);
         assert!(
-            error
-                .message()
-                .contains("imports `X`, and cdkd cannot determine whether Q (us-east-1) is the exporter"),
+            error.message().contains(
+                "imports `X`, and cdkd found no stack that exports that. It could not check the exports of Q"
+            ),
             "{error}"
         );
         // If no name is missing, no record is needed.

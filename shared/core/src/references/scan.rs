@@ -146,8 +146,10 @@ pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String>
     (!names.is_empty()).then(|| {
         let names = abridged(&names, 20, ", ");
         format!(
-            "{subject} is not known, because they were last deployed before version 4 of the state format: {names}; \
-             deploy them again so that cdkd knows their imports")
+            "{subject} is not known. They were last deployed by an old tool that did not save imports, \
+             before version 4 of the state format: {names}. Deploy them again so that cdkd knows their \
+             imports"
+        )
     })
 }
 
@@ -205,13 +207,14 @@ fn ways_out(scan: &Scan, intent: Intent<'_>) -> String {
     let commands = destroy_commands(scan.consumers.iter().map(|consumer| &consumer.key));
     match intent {
         Intent::Destroy => format!(
-            "destroy the consumers first: {commands}; or remove their `Fn::ImportValue`, and deploy them first. There is \
-             no way to force it"
+            "destroy the consumers first: {commands}. To keep them, remove their `Fn::ImportValue` and \
+             deploy them first. There is no way to force it"
         ),
         Intent::Withdraw(_) => format!(
-            "deploy the importing stacks in the same run, without the import or with `--update-consumers` for a new value; \
-             `--retire-exports` keeps a removed export until they drop it. If they are no longer needed, destroy them \
-             first: {commands}"
+            "remove the import, and deploy the importing stacks in the same command. If the export only \
+             gets a new value, add `--update-consumers`. To keep a removed export until no stack imports \
+             it, add `--retire-exports`. If the importing stacks are no longer needed, destroy them first: \
+             {commands}"
         ),
     }
 }
@@ -353,7 +356,7 @@ pub(crate) fn repair_hint(key: &RecordKey, cause: &Error) -> String {
 fn undetermined(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,
-        format!("cdkd has to know whether {key} imports from {producer}, and cannot determine that: {why}"),
+        format!("cdkd stopped, because it could not check whether {key} imports from {producer}: {why}"),
     )
     .detail("stack", key.stack.as_str())
     .detail("region", key.region.as_str())
@@ -554,7 +557,7 @@ mod tests {
         assert!(
             scan.warning(&key("P"))
                 .unwrap()
-                .contains("version 4 of the state format: V1 (us-east-1), V3 (us-east-1); deploy them")
+                .contains("version 4 of the state format: V1 (us-east-1), V3 (us-east-1). Deploy them")
         );
         assert_eq!(Scan::default().warning(&key("P")), None);
     }
@@ -588,7 +591,7 @@ mod tests {
         let error = refuse(&key("P"), &scan, Intent::Destroy).unwrap_err();
         insta::assert_snapshot!(error, @r#"
         StackHasActiveImportsError: P (us-east-1) cannot be destroyed while other stacks import from it: Jobs (us-east-1) imports `X`; Web (us-east-1) imports `X`, `Y`
-        hint: destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`; or remove their `Fn::ImportValue`, and deploy them first. There is no way to force it
+        hint: destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`. To keep them, remove their `Fn::ImportValue` and deploy them first. There is no way to force it
         "#);
         assert_eq!(
             error.details()["consumers"][2],
@@ -602,7 +605,7 @@ mod tests {
         ];
         let error = refuse(&key("P"), &scan, Intent::Withdraw(&withdrawn)).unwrap_err();
         insta::assert_snapshot!(error.message(), @"P (us-east-1) cannot remove exports that other stacks import: Jobs (us-east-1) imports `X`; Web (us-east-1) imports `X`, `Y` (`X` is no longer exported; `Y` refers to `Queue`, which is replaced or deleted)");
-        assert!(error.hint_text().unwrap().contains("in the same run"));
+        assert!(error.hint_text().unwrap().contains("in the same command"));
 
         let none = scan.without(|_| true);
         assert_eq!(refuse(&key("P"), &none, Intent::Destroy), Ok(()));

@@ -221,10 +221,11 @@ impl UnadoptedResources {
         let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
         let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
         let message = format!(
-            "`{stranger}` is still managed by the CloudFormation stack `{name}`, but is no longer part of that stack in the app"
+            "the stack cannot go back to CloudFormation yet. `{stranger}` has stayed in the CloudFormation \
+             stack `{name}` since the adoption, but is no longer part of that stack in the app"
         );
-        let hint = "if you moved the resource to another stack, move it back; if you removed it, deploy the app once more to \
-             delete it. Then release again";
+        let hint = "if you moved the resource to another stack, move it back. If you removed it, deploy the app \
+             once more to delete it. Then release again";
         Err(Error::new(Code::CannotRelease, message).hint(hint))
     }
 

@@ -46,16 +46,17 @@ pub fn check_releasable(
             if let Some(name) = record.retired_exports().keys().next() {
                 return refuse(
                     format!(
-                        "its export `{name}` is retired: it has left the app, and CloudFormation would remove it \
-                         although stacks may still import it"
+                        "its export `{name}` is retired. The app no longer has this export, but cdkd keeps \
+                         it because stacks may still import it. CloudFormation would remove it"
                     ),
-                    "remove the import from the stacks that still use it and deploy them, and then deploy this stack",
+                    "remove the import from the stacks that still use it, and deploy them. Then deploy this \
+                     stack, and release again",
                 );
             }
             let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
             if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
                 return refuse(
-                    format!("the move of `{moving}` is not finished: an earlier deploy stopped partway"),
+                    format!("an earlier deploy stopped partway, and the move of `{moving}` is not finished"),
                     "deploy the app first, which finishes the move; then release again",
                 );
             }
@@ -71,16 +72,16 @@ pub fn check_releasable(
             let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
             let difference = match revision.templates.get(path) {
                 Some(template) => difference(record, template, is_left_over),
-                None => Some("the last successful deploy did not have this nested stack".to_owned()),
+                None => Some("a failed or unfinished deploy added this nested stack".to_owned()),
             };
             if let Some(why) = difference {
-                return refuse(why, "deploy the app with cdkd first, and release again");
+                return refuse(why, "deploy the app with cdkd until a deploy succeeds. Then release again");
             }
             // A macro may add any export, so the template alone does not tell.
             if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
                 return refuse(
                     format!("its template no longer has the export `{name}`, which would be removed"),
-                    "deploy the app with cdkd first, and release again",
+                    "deploy the app with cdkd until a deploy succeeds. Then release again",
                 );
             }
         }
@@ -200,8 +201,8 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, other_way: &st
     }
 
     let message = format!(
-        "CloudFormation would create the custom resource `{logical_id}` of {stack} again. If that returns another \
-         value, the value {consequence}"
+        "CloudFormation cannot import custom resources, so the release would create `{logical_id}` of \
+         {stack} again. If its provider then returns another value, the value {consequence}"
     );
     let literal = match value {
         Some(value) if !is_secret => value.to_string(),
@@ -241,7 +242,10 @@ fn difference(
     };
     let mut states = record.resource_states().filter(|(address, _)| !has_transform && !is_left_over(address));
     if let Some((address, _)) = states.find(|(address, state)| !is_declared(address, state.type_name())) {
-        return Some(format!("its last successful deploy did not have `{address}`, which the stack has now"));
+        return Some(format!(
+            "a failed or unfinished deploy left `{address}` in the stack. CloudFormation would get the \
+             template of the last successful deploy, which does not have this resource"
+        ));
     }
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
@@ -253,7 +257,8 @@ fn difference(
     }
     if let Some(address) = required_resources(template).find(|address| record.view(address).is_none()) {
         return Some(format!(
-            "it no longer has `{address}`, which CloudFormation would create from the last deployed template"
+            "`{address}` has left the stack since the last successful deploy. CloudFormation would get the \
+             template of that deploy, and create the resource again"
         ));
     }
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
@@ -264,7 +269,11 @@ fn difference(
         exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
     (!has_transform && others.len() > computed).then(|| {
         let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
-        format!("its template no longer has all of these exports: {}", others.join(", "))
+        format!(
+            "the stack has exports that the template of its last successful deploy lacks. CloudFormation \
+             would remove some of these: {}",
+            others.join(", ")
+        )
     })
 }
 
@@ -307,9 +316,9 @@ mod tests {
         arrived["metadata"] =
             json!({"cdkd": {"arrival": {"from": {"stack": "Old", "logicalId": "Q"}, "published": false}}});
         for (fields, why) in [
-            (json!({"resources": two}), "did not have `Old`"),
+            (json!({"resources": two}), "left `Old` in the stack"),
             (json!({"pendingDeletes": pending}), "deploy replaced `Q`"),
-            (json!({"resources": {}}), "no longer has `Q`"),
+            (json!({"resources": {}}), "`Q` has left the stack"),
             (json!({"resources": {"Q": arrived}}), "move of `Q`"),
             (json!({"retired": {"old": ["Q"]}}), "`old` is retired"),
             (json!({"exportNames": ["a", "Web-b", "held"]}), "`held`"),

@@ -271,8 +271,8 @@ pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
         return Ok(());
     };
     let message = format!(
-        "{root} would get another `AWS::StackId` in CloudFormation. It passes that id to the nested stack \
-         `{logical_id}`, where the change may replace resources"
+        "{root} cannot go back to CloudFormation, because it would get another `AWS::StackId` there. It \
+         passes that id to the nested stack `{logical_id}`, where the change may replace resources"
     );
     Err(Error::new(Code::CannotRelease, message)
         .hint("write the current stack id into the app as a string, deploy, and release again"))

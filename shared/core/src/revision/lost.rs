@@ -81,8 +81,9 @@ pub const STATE_BUCKET_DELETED: &str = "if the state bucket was deleted";
 /// Says what to do if the state bucket does not exist.
 pub fn without_state_bucket() -> String {
     format!(
-        "{STATE_BUCKET_DELETED}, set the installation's parameter `StateBucket` to a backup of it; otherwise {} creates an empty one, and each deploy then \
-         creates all resources of its stacks a second time",
+        "{STATE_BUCKET_DELETED}, set the installation's parameter `StateBucket` to a backup of it. Without \
+         a backup, {} creates an empty bucket. cdkd then knows none of your stacks, and each deploy creates \
+         all resources of its stacks a second time",
         NextCommand::bootstrap(None)
     )
 }

@@ -247,8 +247,9 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     }
 
     Some(format!(
-        "`{}` gets `{}` back, which an earlier deploy left in AWS; a new resource is created only if an \
-         update cannot make that one match the template",
+        "cdkd first tries to reuse a resource for `{}`: an earlier deploy meant to delete `{}`, but left it \
+         in AWS. A new resource is created only if the old resource cannot be updated to match the \
+         template. No action is needed",
         step.id,
         state.id()
     ))
@@ -481,8 +482,8 @@ impl Planner<'_> {
         // It may fit once all values are known.
         if holds_data(state.type_name()) {
             self.warnings.borrow_mut().push(format!(
-                "the earlier resource `{}` and its data are reused only if {} of `{address}` gets its \
-                 earlier value, which is known only during the deploy",
+                "`{address}` used `{}` in an earlier deploy. That resource and its data are reused only if \
+                 {} has the same value as then. The value is known only during the deploy",
                 state.id(),
                 because.join(", ")
             ));

@@ -56,7 +56,7 @@ fn e43_an_output_that_cloudformation_reads_stays_current_in_a_proxy_stack() {
     let stacks = ["ReadNet", "ReadNear"];
     let plan =
         world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": stacks, "options": { "dryRun": true } }));
-    warns(&plan, &["proxy stack of ReadNet", "`Far`", "ReadFar (eu-west-1)"]);
+    warns(&plan, &["ReadNet (us-east-1) moves to cdkd", "in a proxy stack", "`Far`", "ReadFar (eu-west-1)"]);
     // The adoption ends after the stacks are on record.
     let refusal =
         world.rule(FaultRule::on("cloudformation", "UpdateStack").answer(403, "AccessDenied", "not now"));

@@ -75,7 +75,10 @@ pub fn secrets_to_hide(deployment: &Deployment) -> Option<StackSecrets> {
 /// Returns the notice about all the reads that have failed. `first` names one of them, with its reason.
 pub fn notice_of_failed_reads(count: usize, first: &str) -> String {
     let resources = several(count, "resource");
-    format!("the plan may miss manual changes, because it could not read {resources}, such as {first}")
+    format!(
+        "the plan may miss manual changes, which the deploy would overwrite. cdkd could not read \
+         {resources}, such as {first}"
+    )
 }
 
 impl<'p> PlannedUpdate<'p> {

@@ -230,9 +230,9 @@ impl Engine<'_> {
                 .is_some_and(|place| handler_properties(&lifted, place.stack, &record).is_some());
         if !can_remain {
             let warning = format!(
-                "the custom resource `{address}` cannot stay in its CloudFormation stack, because its \
-                 properties contain a secret. No action is needed, but if you return the stack to \
-                 CloudFormation, the resource has to be created again"
+                "the custom resource `{address}` has a secret in its properties, so the adoption takes it \
+                 out of CloudFormation, and cdkd calls its provider directly. No action is needed. If you \
+                 ever return the stack to CloudFormation, this resource has to be created again"
             );
             self.log.warn(address, warning);
         }
@@ -270,9 +270,9 @@ impl Engine<'_> {
             self.log.warn(
                 address,
                 format!(
-                    "CloudFormation cannot return `{name}` of `{address}` as a string or a list, so cdkd \
-                     does not know this attribute. Resources that use it keep their current value; no \
-                     action is needed"
+                    "the adoption could not read the attribute `{name}` of `{address}`, because \
+                     CloudFormation cannot return it as a string or a list. Resources that use the \
+                     attribute keep their current value. No action is needed"
                 ),
             );
         }

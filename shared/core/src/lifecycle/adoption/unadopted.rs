@@ -94,9 +94,9 @@ impl Engine<'_> {
         self.log.warn(
             id,
             format!(
-                "the custom resource `{id}` is removed from its CloudFormation stack, because {why}; \
-                 cdkd manages it directly from now on. If you return the stack to CloudFormation, the \
-                 resource has to be created again"
+                "the custom resource `{id}` is removed from its CloudFormation stack, because {why}. cdkd \
+                 calls its provider directly from now on. No action is needed. If you ever return the stack \
+                 to CloudFormation, this resource has to be created again"
             ),
         );
     }
@@ -114,12 +114,13 @@ impl Engine<'_> {
         if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
             let Address { stack, logical_id } = address;
             let message = format!(
-                "the custom resource `{logical_id}` stayed in the CloudFormation stack `{stack}` when \
-                 that was adopted. cdkd now has to manage it directly, but it could not be removed from \
-                 that stack"
+                "cdkd needs to take the custom resource `{logical_id}` out of the CloudFormation stack \
+                 `{stack}`, where it has stayed since the adoption. The resource could not be removed from \
+                 that stack, and is unchanged"
             );
             return Err(Error::new(Code::ProvisioningFailed, message).hint(
-                "try again; if it fails again, see that stack's events in the CloudFormation console",
+                "run the command again. If the error repeats, see that stack's events in the CloudFormation \
+                 console",
             ));
         }
         Ok(End::Done)
@@ -141,12 +142,13 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
 
 fn out_of_reach(key: &RecordKey, Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
     let message = format!(
-        "the CloudFormation stack `{stack}` no longer has `{logical_id}`, and cdkd can manage `{}` only through that stack",
+        "cdkd cannot change or delete `{}`. It manages this resource through the CloudFormation stack \
+         `{stack}`, which no longer has `{logical_id}`",
         state.id()
     );
     let hint = format!(
-        "delete the resource yourself if it still exists, and remove it from the stack with {}; in a \
-         destroy, add `--retain {logical_id}` instead",
+        "delete the resource yourself if it still exists. Then make cdkd forget it with {}. In a destroy, \
+         add `--retain {logical_id}` instead",
         NextCommand::release_resource(key, logical_id)
     );
     Error::new(Code::ProvisioningFailed, message).hint(hint)

@@ -84,8 +84,9 @@ impl Engine<'_> {
 
     pub(crate) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
         let warning = format!(
-            "cdkd tried to create `{address}` ahead of the stacks that its stack depends on, and tries \
-             again after them; no action is needed. The first try failed: {}",
+            "to save time, cdkd tried to create `{address}` before the stacks that it depends on were \
+             deployed. That failed, so cdkd tries again after those stacks. No action is needed. The error \
+             was: {}",
             error.message()
         );
         self.log.warn(address, warning);

@@ -45,10 +45,14 @@ impl Engine<'_> {
         let importer = &self.key().stack;
         Error::new(
             Code::ProvisioningFailed,
-            format!("{problem} of {producer}, from which `{importer}` imports"),
+            format!(
+                "`{importer}` was not deployed, because a resource that it imports from {producer} is not \
+                 ready. {problem}"
+            ),
         )
         .hint(format!(
-            "deploy `{}` and `{importer}` again; if the resource has failed, that deploy replaces it",
+            "deploy `{}` and `{importer}` again in one command. That deploy replaces a resource whose \
+             creation has failed",
             producer.stack
         ))
     }

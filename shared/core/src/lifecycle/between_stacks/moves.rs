@@ -20,8 +20,8 @@ impl Engine<'_> {
             let type_name = state.type_name();
             let id = state.id();
             let warning = format!(
-                "the {type_name} `{id}` of `{logical_id}` is not deleted, because an interrupted deploy \
-                 was moving it to `{to}`; delete it yourself if no stack needs it"
+                "an earlier deploy was interrupted while it moved `{logical_id}` to `{to}`. The {type_name} \
+                 `{id}` now leaves this stack, but is not deleted. Delete it yourself if no stack needs it"
             );
             self.log.warn(logical_id, warning);
             return Ok(self.change(left.leaves()).await?.did(Work::Retain));
@@ -35,8 +35,8 @@ impl Engine<'_> {
                  that stack"
             );
             let hint = format!(
-                "deploy `{}` and `{}` in one command, leaving out a stack that the app no longer has; \
-                 the resource ends up where the app now defines it",
+                "deploy `{}` and `{}` in one command, which finishes the move. If the app no longer has one \
+                 of these stacks, deploy only the other",
                 self.key().stack,
                 to.stack
             );

@@ -114,8 +114,8 @@ impl Engine<'_> {
 
         let address = target.address;
         let message = format!(
-            "RDS will update `{address}` ({}) with the pending {} from an earlier deploy, and cdkd \
-             cannot cancel that",
+            "an earlier deploy changed `{address}` ({}), and RDS will still apply the pending {}. cdkd \
+             cannot cancel that change",
             target.type_name(),
             pending.join(", ")
         );

@@ -27,10 +27,11 @@ impl Rollback<'_> {
         if self.scope == RollbackExtent::WithoutDeletes
             && deletes.iter().any(|step| step.operation == Operation::Delete)
         {
-            let message = "the rollback kept this stack's new resources, because a later stack was not \
-             fully rolled back and may use them";
+            let message = "the rollback did not delete the resources that the deploy added to this stack. A later \
+                 stack was not fully rolled back, and may still use them";
             let error = Error::new(Code::StackHasActiveImportsError, message).hint(
-                "deploy a working version of the app, which deletes the resources that it does not have",
+                "deploy a working version of the app. That deploy deletes the added resources if the app \
+                 does not need them",
             );
             return Err(self.add_that_restore_succeeded(error));
         }
@@ -58,7 +59,8 @@ impl Rollback<'_> {
         {
             return error;
         }
-        let message = format!("{}; the earlier resources are restored", error.message());
+        let message =
+            format!("{}. The resources that existed before the deploy are restored", error.message());
         error.with_message(message)
     }
 

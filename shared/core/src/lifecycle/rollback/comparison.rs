@@ -21,9 +21,15 @@ impl Rollback<'_> {
             }
             let Some(difference) = self.difference(step) else { continue };
 
-            let message = format!("after the rollback, `{}` ({}) {difference}", step.id, step.type_name);
-            let error = Error::new(Code::ProvisioningFailed, message)
-                .hint("check the resource in AWS, and deploy a working version of the app");
+            let message = format!(
+                "the deploy was rolled back, but one resource is not as it was before. `{}` ({}) \
+                 {difference}",
+                step.id, step.type_name
+            );
+            let error = Error::new(Code::ProvisioningFailed, message).hint(
+                "check that your app still works with this difference. Then fix what caused the \
+                     rollback, and deploy again",
+            );
             differences.push(error.detail("logicalId", &step.id));
         }
         differences
@@ -39,7 +45,10 @@ impl Rollback<'_> {
             }
         }
         if self.engine.has_open_call(address) {
-            return Some("may still be changed, because the result of a call to AWS is not known".to_owned());
+            return Some(
+                "may still have the change, because cdkd did not learn the result of a call to AWS"
+                    .to_owned(),
+            );
         }
 
         let before = step.before.as_ref()?;
@@ -64,7 +73,8 @@ impl Rollback<'_> {
         }
         if changed_generator(before, &now).is_some() {
             return Some(
-                "keeps its new value; Secrets Manager has the earlier one as the version `AWSPREVIOUS`"
+                "keeps its newly generated value. Secrets Manager has the earlier value as the version \
+                 `AWSPREVIOUS`"
                     .to_owned(),
             );
         }
@@ -78,7 +88,8 @@ impl Rollback<'_> {
             && !schema::is_expanded(now.type_name())
         {
             return Some(format!(
-                "is a new resource: `{}` had to be deleted, and was created again as `{}`",
+                "has a new physical id. `{}` had to be deleted, and was created again as `{}`. Update \
+                 anything outside of the app that uses the old id",
                 before.id(),
                 now.id()
             ));

@@ -376,7 +376,7 @@ impl Rollback<'_> {
 
         let warning = format!(
             "the custom resource `{address}` returned different values for {} during the rollback. The \
-             earlier values stay in {}; deploy again to update them",
+             earlier values are still used in {}. Deploy again to pass the new values on",
             names.join(", "),
             users.join(", ")
         );

@@ -69,8 +69,8 @@ impl Deploy<'_> {
             engine.log.warn(
                 id,
                 format!(
-                    "`{id}` cannot reuse its earlier resource `{physical_id}`, because that resource has \
-                     been deleted; the deploy continues without it"
+                    "`{id}` used `{physical_id}` in an earlier deploy, but that resource has been deleted. \
+                     The deploy continues without that resource and its data"
                 ),
             );
             return Ok(None);
@@ -86,8 +86,9 @@ impl Deploy<'_> {
                 engine.log.warn(
                     id,
                     format!(
-                        "`{id}` does not reuse its earlier resource `{physical_id}`, because the \
-                         template now has a different {because}; the deploy continues without it"
+                        "`{id}` used `{physical_id}` in an earlier deploy, but cannot reuse it, because the \
+                         template now has a different {because}. The deploy continues without that \
+                         resource and its data"
                     ),
                 );
                 Ok(None)
@@ -236,8 +237,11 @@ impl Engine<'_> {
         let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(None) };
         if let Some(why) = self.why_it_is_foreign(target, &state, &live).await? {
             let id = target.address;
-            let message =
-                format!("`{id}` cannot reuse its earlier resource `{}`, because {why}", retained.id());
+            let message = format!(
+                "`{id}` used `{}` in an earlier deploy, and cdkd tried to reuse that resource. It \
+                     stopped and left the resource alone, because {why}",
+                retained.id()
+            );
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint(format!(
                     "if it is the right resource, import it by deploying with `--adopt {}`",

@@ -263,14 +263,14 @@ pub(crate) fn failed_call(
              with `--recreate {address}`"
         ),
         "AlreadyExists" if equal_version(message).is_some() => {
-            "Lambda publishes a version only after a change: change anything in the function, such as its \
-             description; if only the logical id of the version changed, deploy with `--moves auto`"
+            "Lambda publishes a version only after a change. Change anything in the function, such as its \
+             description. If only the logical id of the version changed, deploy with `--moves auto`"
         }
         "AlreadyExists" => {
             "a resource with that name exists: choose another name. If you only renamed the construct, \
-             deploy with `--moves auto`; to import the existing resource, deploy with `--adopt \
-             STACK:LOGICAL_ID=ID` (`--import-existing-resources` finds only retained resources with a \
-             fixed name)"
+             deploy with `--moves auto`. To import the existing resource, deploy with `--adopt \
+             STACK:LOGICAL_ID=ID`. `--import-existing-resources` finds only retained resources with a fixed \
+             name"
         }
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \

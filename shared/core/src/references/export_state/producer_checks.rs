@@ -73,7 +73,7 @@ fn being_destroyed(key: &RecordKey, names: &[&ExportName], why: &str) -> Error {
         format!("{} of {key} cannot be imported: {why}", quoted(names.iter().copied())),
     )
     .hint(
-        "nothing was deployed with the value; wait until no deploy or destroy of the exporting stack is in progress, \
+        "nothing was deployed with the value. Wait until no deploy or destroy of the exporting stack is in progress, \
          and deploy again")
     .detail("producer", key.stack.as_str())
     .detail("producerRegion", key.region.as_str())

@@ -85,22 +85,23 @@ impl ReaderSearch {
         let mut warnings = Vec::new();
         if !certain.is_empty() {
             warnings.push(format!(
-                "CloudFormation keeps a proxy stack of {key} with the outputs {}, because these stacks read them: \
-                 {readers}. {ABOUT_PROXY}; {HOW_TO_END}",
+                "{key} moves to cdkd, but its outputs {} stay in CloudFormation, because these stacks read \
+                 them: {readers}. {ABOUT_PROXY}. {HOW_TO_END}",
                 quoted(certain.iter().copied())
             ));
         }
         if !doubtful.is_empty() {
             warnings.push(format!(
-                "CloudFormation keeps a proxy stack of {key} with the outputs {}, because CloudFormation stacks may \
-                 read them: {reasons}. {ABOUT_PROXY}; {HOW_TO_END}",
+                "{key} moves to cdkd, but its outputs {} stay in CloudFormation, because CloudFormation \
+                 stacks may read them: {reasons}. {ABOUT_PROXY}. {HOW_TO_END}",
                 quoted(doubtful.iter().copied())
             ));
         }
         if !secret.is_empty() {
             warnings.push(format!(
-                "the outputs {} of {key} are removed from CloudFormation because they contain secrets, although \
-                 CloudFormation stacks may read them: {reasons}. Adopt any stack that does",
+                "the adoption removes the outputs {} of {key} from CloudFormation, because they contain \
+                 secrets. CloudFormation stacks may read them: {reasons}. If a stack does read them, adopt \
+                 that stack too",
                 quoted(secret)
             ));
         }
@@ -122,7 +123,8 @@ impl ReaderSearch {
              CloudFormation stacks read: {readers}"
         );
         Err(Error::new(Code::CannotAdopt, message).hint(format!(
-            "adopt those stacks too; or start over: run {}, which deletes no resource, and adopt the stack again",
+            "adopt those stacks too. To start over instead, run {}, which deletes no resource, and adopt \
+             the stack again",
             NextCommand::destroy([key]).retaining_all()
         )))
     }

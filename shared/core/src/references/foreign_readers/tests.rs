@@ -78,7 +78,7 @@ fn e43_an_output_stays_if_it_is_read_or_may_be() {
             here,
             json!({"StackName": "Net", "OutputName": computed}),
             "A B",
-            "`Token` of Net (us-east-1) are removed from CloudFormation",
+            "removes the outputs `Token` of Net (us-east-1) from CloudFormation",
         ),
         (here, json!({"StackName": "Net", "OutputName": "Token"}), "Token", certain),
     ];

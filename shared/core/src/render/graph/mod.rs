@@ -542,6 +542,6 @@ mod tests {
         let old = record_of(3, "Old", json!({}));
         let picture =
             from_records([(&key("Old"), Ok(&RecordReferences::from_record(&old)))]).unwrap().to_json();
-        assert!(picture["warnings"][0].as_str().unwrap().contains(": Old (us-east-1);"), "{picture}");
+        assert!(picture["warnings"][0].as_str().unwrap().contains(": Old (us-east-1)."), "{picture}");
     }
 }

@@ -166,7 +166,7 @@ fn change_of_owner(plan: &StackView) -> Option<String> {
     let (old, new) = plan.change_of_owner()?;
     let new = new.map_or_else(|| "an app without a name".to_owned(), |name| format!("the app `{name}`"));
     let expiry = if plan.ends_expiry() { ", and no longer expires" } else { "" };
-    Some(format!("{} goes from the app `{old}` to {new}{expiry}", plan.stack))
+    Some(format!("{} gets a new owner: it goes from the app `{old}` to {new}{expiry}", plan.stack))
 }
 
 /// Returns the construct path of a resource, or else its stack and its logical id.

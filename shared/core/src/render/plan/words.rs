@@ -87,8 +87,8 @@ pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
             None | Some([]) => "replaced".to_owned(),
             Some(properties) => format!("replaced because of {}", listed(properties)),
         },
-        Operation::Retain => "removed from the state, kept in AWS".to_owned(),
-        Operation::Note => "changes only in the state, not in AWS".to_owned(),
+        Operation::Retain => "removed from the stack, kept in AWS".to_owned(),
+        Operation::Note => "no change in AWS, only in cdkd's state".to_owned(),
         Operation::Check if resource.uncertain_inputs.is_none() => {
             "may change if its dependencies do".to_owned()
         }

@@ -235,15 +235,15 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
         Work::Adopt => "Adopted from CloudFormation",
         Work::Update => "Update",
         Work::Replace => "Replace",
-        Work::Note => "Change in the state only",
+        Work::Note => "Saved by cdkd, with no change in AWS",
         Work::Delete => "Delete",
-        Work::Retain => "Kept in AWS, and removed from the state",
+        Work::Retain => "Removed from the stack, and kept in AWS",
         Work::Restore => "Restored by the rollback",
-        Work::Recover => "Finish an AWS call of an earlier deploy",
+        Work::Recover => "Finish a change that an interrupted deploy began",
     };
     let began = duration(bar.step.started - scale.start);
     let mut out = format!(
-        "{action}{}: {}, from {began} on.",
+        "{action}{}. It took {}, and began {began} after the start.",
         if bar.failed { " failed" } else { "" },
         duration(bar.step.milliseconds)
     );

@@ -421,7 +421,7 @@ mod tests {
         let error = refuse_destroy(&of(&["B", "A"])).unwrap_err();
         insta::assert_snapshot!(error, @r#"
         StackHasActiveImportsError: A (us-east-1), B (us-east-1) cannot be destroyed while other stacks import from them: Jobs (us-east-1) imports `Y` of B (us-east-1); Web (us-east-1) imports `X` of A (us-east-1); Web (us-east-1) imports `Y` of B (us-east-1)
-        hint: destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`; or remove their `Fn::ImportValue`, and deploy them first. There is no way to force it
+        hint: destroy the consumers first: `cdkdctl destroy Jobs Web --region us-east-1`. To keep them, remove their `Fn::ImportValue` and deploy them first. There is no way to force it
         "#);
         assert_eq!((&error.details()["stack"], &error.details()["count"]), (&json!("A"), &json!(3)));
     }

@@ -61,8 +61,8 @@ fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
     };
 
     Some(format!(
-        "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}; this matters \
-         only if you return the stack to CloudFormation, because its release may then be refused",
+        "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}. Deploys are not \
+         affected, but returning the stack to CloudFormation (a release) may be refused afterwards",
         step.id
     ))
 }

@@ -350,8 +350,8 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
 
         if live[&name] == MASK || others.iter().any(|item| item.to_string().contains(MASK)) {
             let message = format!(
-                "`{name}` has an entry that this resource's template did not add and that contains a \
-                 secret; an update would lose that entry"
+                "`{name}` was not updated. In AWS it has an entry that contains a secret and does not come \
+                 from this resource's template. An update would lose that entry"
             );
             return Err(Error::new(Code::ProvisioningFailed, message).hint(
                 "remove the secret's value from that entry, refer to the secret by its ARN instead, and \

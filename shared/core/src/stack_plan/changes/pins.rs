@@ -25,14 +25,15 @@ impl Pin {
     /// Returns the warning about a pinned snapshot whose source has changed.
     pub fn warning(self, snapshot: &ResourceAddress, source: &ResourceAddress) -> String {
         let reason = match self {
-            Self::SeveralSnapshots => "the template has several versions or deployments of it",
-            Self::OtherCode => "a new one would publish other code",
-            Self::UnknownCode => "cdkd does not know whether a new one would publish other code",
+            Self::SeveralSnapshots => "the template has several versions or deployments of that resource",
+            Self::OtherCode => "that would publish other code too (the function's code has changed since)",
+            Self::UnknownCode => "it does not know whether that would also change the code",
         };
         format!(
-            "`{snapshot}` keeps an earlier configuration of `{source}`, because {reason}. Other stacks \
-             cannot delete what that configuration refers to; to update it, deploy with `--recreate \
-             {snapshot}`"
+            "`{source}` changes, but `{snapshot}` keeps an earlier configuration of it. cdkd does not \
+             publish `{snapshot}` again, because {reason}. If you want that, no action is needed, but other \
+             stacks cannot delete resources that the earlier configuration uses. To publish the current \
+             state, deploy with `--recreate {snapshot}`"
         )
     }
 }

@@ -130,11 +130,11 @@ pub fn keep_tags_of_others(
             patch.remove(position);
             return Ok(());
         }
-        let message = "the tags cannot be changed: a tag that was added outside of the app may contain a \
-         secret, and an update would lose that tag";
+        let message = "the tags cannot be changed. A tag that was added outside of the app may contain a secret, and \
+             an update would lose that tag";
         return Err(Error::new(Code::ProvisioningFailed, message).hint(
-            "remove any tag that contains a secret; if there is none, deploy the resource's other \
-             changes first, and the tags afterwards",
+            "remove any tag that contains a secret from the resource in AWS. If there is none, deploy the \
+             resource's other changes first, and the tags afterwards",
         ));
     }
     if others.is_empty() {

@@ -213,8 +213,9 @@ pub(crate) fn check_missing_stack(
             return Ok(());
         }
         let message = format!(
-            "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}, because \
-             it is in a CloudFormation stack of another name than they need"
+            "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}. cdkd manages \
+             the resource through a CloudFormation stack, and its instances would call a stack with a \
+             different name"
         );
         let hint = "replace the resource: give it another logical id, and another name if it has one";
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));

@@ -254,20 +254,22 @@ impl Plan {
             } else if needs_consent(state) {
                 let ways = ways_on(&self.key, &step.address, state);
                 warnings.push(format!(
-                    "{left} could not be deleted earlier, and its delete stays pending: {ways}"
+                    "{left} could not be deleted earlier, and is still in AWS. Another try could lose data, \
+                     so its delete stays pending: {ways}"
                 ));
             } else {
                 warnings.push(format!(
-                    "{left} may be in use by a resource that could not be deleted, so its delete stays \
-                     pending too; a later deploy deletes it once that resource is gone"
+                    "{left} may be in use by another resource that could not be deleted, so its delete \
+                     stays pending too. No action is needed for it. A later deploy deletes it once that \
+                     other resource is gone"
                 ));
             }
         }
 
         for step in self.applies.iter().filter(|step| spared.is_held(step)) {
             warnings.push(format!(
-                "if `{}` is replaced, the old resource is kept for now: another stack failed to delete a \
-                 resource that may still use it",
+                "if `{}` is replaced, the old resource is kept for now, and a later deploy deletes it. \
+                 Another stack failed to delete a resource that may still use it",
                 step.address
             ));
         }

@@ -260,8 +260,8 @@ impl RollbackResources {
             record.resource_states().filter(is_successor).filter(|(address, _)| !is_replaced(address));
         let warning = |(address, state): (&ResourceAddress, &ResourceState)| {
             format!(
-                "the rollback leaves `{address}` with its current resource `{}` and data, because the \
-                 resource that it had in the earlier deploy is gone",
+                "`{address}` was replaced after the deploy that you roll back to, and the resource of that \
+                 time is gone. The rollback keeps the current resource `{}` and its data",
                 state.id()
             )
         };
@@ -282,8 +282,8 @@ pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
 /// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
 pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
-        "the rollback cannot bring back `{}`, which the earlier deploy had: the current value of {} \
-         needs a new {}",
+        "the rollback cannot bring back `{}`, which the earlier deploy had. A value has changed since that \
+         deploy, and the current value of {} would replace this {}",
         state.id(),
         because.join(", "),
         state.type_name()
@@ -297,8 +297,8 @@ pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error
 /// Returns the error for a resource with data that still exists, and that cdkd cannot take into use again.
 pub(crate) fn cannot_return(state: &ResourceState) -> Error {
     let message = format!(
-        "the rollback cannot bring back `{}`, which the earlier deploy had: it still exists, but cdkd \
-         cannot import a {}",
+        "the rollback cannot bring back `{}`, which the earlier deploy had. The resource still exists, but \
+         cdkd cannot import a {}",
         state.id(),
         state.type_name()
     );

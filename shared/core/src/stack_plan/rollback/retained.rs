@@ -181,8 +181,8 @@ impl Plan {
         if is_uncertain {
             let physical_id = state.id();
             self.warnings.push(format!(
-                "`{address}` gets the retained resource `{physical_id}` back if its name, which is known \
-                 only during the deploy, is the same as before"
+                "an earlier deploy retained `{physical_id}`. `{address}` reuses that resource if the name \
+                 is still the same. The name is known only during the deploy"
             ));
         } else {
             step.restores = Some(state.id().to_owned());

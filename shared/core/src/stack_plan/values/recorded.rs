@@ -157,14 +157,14 @@ fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &st
 
     if state.is_imported() && state.changed_by_hand().next().is_some() {
         error = error.hint(format!(
-            "`{address}` differs from the template until the first deploy after its import; import it \
-             first, and use the attribute from the next deploy on"
+            "the imported `{address}` does not match the template yet. Deploy once without using this \
+             attribute, and then add the reference again"
         ));
     } else if has_only_used_attributes {
         error = error.hint(format!(
-            "when the stack was adopted from CloudFormation, cdkd stored only the attributes that were \
-             in use; change a property of `{address}` in the same deploy, so that it returns this \
-             attribute too"
+            "when the stack was adopted from CloudFormation, cdkd stored only the attributes that were in \
+             use. Change a property of `{address}` in the same deploy, so that it returns this attribute \
+             too"
         ));
     }
     error

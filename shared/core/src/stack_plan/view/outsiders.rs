@@ -49,10 +49,12 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
 
     match effect {
         _ if reads.iter().all(|read| read.is_in_cloudformation) => {
-            format!("{stack} may read {values}, {loss}: check that none does")
+            format!("{stack} may read {values}, {loss}. Check that before you deploy")
         }
         ReaderEffect::Outdated => {
-            format!("{stack} keeps the old value of {values}: `--update-consumers` gives it the new one")
+            format!(
+                "{stack} keeps the old value of {values}. Add `--update-consumers` to give it the new value"
+            )
         }
         ReaderEffect::Loses if reads.iter().all(has_new_value) => format!(
             "{stack} reads {values}, whose old resource may be deleted: add `--update-consumers` to give \
@@ -120,7 +122,7 @@ mod tests {
                  `--update-consumers` to give it the new value first",
                 "Jobs (us-east-1) reads the output Gone of Data, which is removed: remove that reference \
                  first",
-                "Web (us-east-1) keeps the old value of the output Size of Data: `--update-consumers` gives it the new one",
+                "Web (us-east-1) keeps the old value of the output Size of Data. Add `--update-consumers` to give it the new value",
             ]
         );
     }
