@@ -75,13 +75,13 @@ pub(crate) fn hinted(api: &Api, text: &str, start: &str) -> Command {
 
 #[track_caller]
 pub(crate) fn run_as_printed(api: &Api, text: &str, start: &str) -> Said {
-    Said::of(&mut hinted(api, text, start))
+    Said::by_running(&mut hinted(api, text, start))
 }
 
 /// Does the same as [`run_as_printed`], and answers the question of the command with yes.
 #[track_caller]
 pub(crate) fn run_hinted(api: &Api, text: &str, start: &str) -> Said {
-    Said::of(hinted(api, text, start).arg("--yes"))
+    Said::by_running(hinted(api, text, start).arg("--yes"))
 }
 
 /// Writes an app into a folder of its own.

@@ -35,7 +35,7 @@ fn a_printed_command_finds_the_account_and_the_installation_in_a_shell_that_has_
         let script = format!("cdkdctl() {{ AWS_REGION=\"$AWS_REGION\" \"$0\" \"$@\"; }}; {line}");
         let mut shell: Command = api.cdkdctl_at("/bin/sh".as_ref());
         shell.args(["-c", &script]).arg(&program).env("AWS_CONFIG_FILE", &profiles);
-        Said::of(shell.env_remove("AWS_REGION").env_remove("AWS_ACCESS_KEY_ID"))
+        Said::by_running(shell.env_remove("AWS_REGION").env_remove("AWS_ACCESS_KEY_ID"))
     };
 
     let app = folder(&world, "far-away", &holding("FarAway", "planned").into());

@@ -336,8 +336,8 @@ fn a24_a25_storage_that_is_gone_is_no_reason_to_fall_back_and_is_made_anew() {
     refused("AssetStorageMissing", &own);
 
     let cause = world.try_deploy(app("Lost", &region)).refused("AssetStorageMissing");
-    let made =
-        Said::of(hinted(world.aws.api(), hint_of(&cause), "cdkdctl bootstrap").arg("--json")).shows("");
+    let made = Said::by_running(hinted(world.aws.api(), hint_of(&cause), "cdkdctl bootstrap").arg("--json"))
+        .shows("");
     let made: Value = serde_json::from_str(&made).unwrap();
     assert_eq!(
         made["assets"]["created"],
