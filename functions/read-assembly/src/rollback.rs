@@ -14,9 +14,9 @@ use cdkd_core::revision::history::{Before, EntryKey, History};
 use cdkd_core::revision::log::RollbackPoint;
 use cdkd_core::run::rollback::request::Target;
 use cdkd_core::run::rollback::resources::{Given, resources_by_stack};
-use cdkd_core::run::rollback::selection::{RollbackScope, cannot_go_back, check_named};
+use cdkd_core::run::rollback::selection::{RollbackScope, check_named, revision_is_gone};
 use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
-use cdkd_core::run::rollback::{PREVIOUS, Returning, RollbackStacks, notice_of_lookups};
+use cdkd_core::run::rollback::{PREVIOUS, Returning, RollbackStacks, notice_of_lookups, notice_of_lost_data};
 use cdkd_core::run::selection::{Member, Members, Records};
 use cdkd_core::run::stack::redeploy::named_revision;
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
@@ -64,11 +64,14 @@ pub(crate) async fn read_stacks(
     let search = LastDeploy::from_input(input);
     let Target { attempts, point, is_last_deploy } =
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
-    let mut rolled_back_runs = Vec::new();
-    if is_last_deploy {
-        rolled_back_runs = attempts.notices();
-        rolled_back_runs.extend(Box::pin(attempts.notice_of_live_release(&named, &log, state)).await?);
-    }
+    let mut notices = if is_last_deploy {
+        let live = Box::pin(attempts.notice_of_live_release(&named, input.options.on_data_loss, &log, state))
+            .await?;
+        live.map_or_else(|| attempts.notices(), |notice| vec![notice])
+    } else {
+        let when = if point.is_before { "before" } else { "after" };
+        vec![format!("the stacks are rolled back to how they were {when} the run `{}`", point.run)]
+    };
 
     let (logged_run, summary) = attempts.merged();
     let scope = RollbackScope {
@@ -97,12 +100,13 @@ pub(crate) async fn read_stacks(
     let resources_by_stack = resources_by_stack(&stacks, &scope.point, &log, &given)?;
     Box::pin(check_owners(invocation, &stacks, &resources_by_stack)).await?;
 
+    notices.extend(notice_of_lost_data(stacks.values()));
     let mut rollback = RollbackStacks {
         newer: Vec::new(),
         resources_by_stack,
         earlier_order: if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() },
         order: attempts.last.1.order(),
-        notices: first_notices(&scope.point, rolled_back_runs),
+        notices,
         warnings,
     };
     let (descriptions, members) = describe(&scope, stacks, &mut rollback);
@@ -111,19 +115,6 @@ pub(crate) async fn read_stacks(
     // These are exactly the stacks to deploy, so the patterns of the input must not be applied again.
     input.stacks.clear();
     Ok((descriptions, members, Rollback { point, names: stack_names, stacks: rollback }))
-}
-
-/// Returns what a rollback says about itself as a whole. `rolled_back_runs` has a line for each run that it reverses.
-fn first_notices(point: &RollbackPoint, rolled_back_runs: Vec<String>) -> Vec<String> {
-    let when = if point.is_before { "before" } else { "after" };
-
-    let mut notices =
-        vec![format!("the stacks are rolled back to how they were {when} the run `{}`", point.run)];
-    notices.extend(rolled_back_runs);
-    notices.push(
-        "resources that later deploys have deleted are recreated, but their data is not restored".to_owned(),
-    );
-    notices
 }
 
 /// Describes the stacks that existed at the rollback point. The others are added to `rollback` as stacks to destroy.
@@ -221,8 +212,10 @@ async fn returning(
     let Some(first) = keys.first() else { return Ok(Part::AsThen) };
     let revision = async {
         let Some(digest) = RollbackScope::revision(key, first)? else { return Ok(None) };
-        let lost = || cannot_go_back(key, first, "the template of that deploy is no longer kept");
-        let revision = revisions.read_earlier(digest).await?.ok_or_else(lost)?;
+        let Some(revision) = revisions.read_earlier(digest).await? else {
+            let kept = Box::pin(last_with_revision(invocation, key, history, first)).await?;
+            return Err(revision_is_gone(key, first, kept));
+        };
         // A stack gets an empty revision while it is pruned.
         let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
         Ok::<_, Error>(exists.then_some(revision))
@@ -260,6 +253,23 @@ async fn returning(
         return Ok(Part::Excluded(scope.left_behind(key, why)));
     }
     Ok(Part::GoesBack(Box::new(Returning { record, revision, rolled_back })))
+}
+
+/// Returns the last entry before `first` that has found a revision which still exists.
+async fn last_with_revision<'h>(
+    invocation: &Invocation,
+    key: &RecordKey,
+    history: &'h History,
+    first: &EntryKey,
+) -> Result<Option<&'h EntryKey>> {
+    let revisions = invocation.state.revisions(key);
+    for entry in history.entries.iter().rev().filter(|entry| entry.at < first.at) {
+        let Before::Revision(digest) = &entry.before else { break };
+        if entry.occasion.is_deploy() && revisions.read_earlier(digest).await?.is_some() {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether a stack of this name was deployed before the rollback point. Nothing tells when it was destroyed.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::scrub::report::SECRET_IN_UPLOAD;
 use cdkd_core::text::quoted;
 use serde_json::Value;
 
@@ -32,8 +33,10 @@ pub(crate) async fn warnings(
             continue;
         }
         let recursive = if address.ends_with('/') { " --recursive" } else { "" };
+        let expiry = if bucket.starts_with("cdkd-uploads-") { "It expires after 14 days. " } else { "" };
         warnings.insert(format!(
-            "an uploaded cloud assembly still contains a secret; delete it with `aws s3 rm {}{recursive}`",
+            "{SECRET_IN_UPLOAD}, which is harmless once that is rotated. {expiry}An administrator can delete the upload now with \
+             `aws s3 rm {}{recursive}`",
             quoted(address)
         ));
     }

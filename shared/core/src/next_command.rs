@@ -301,12 +301,12 @@ impl NextCommand {
         self
     }
 
-    fn with_switch(mut self, name: &'static str) -> Self {
+    pub fn with_switch(mut self, name: &'static str) -> Self {
         self.flags.push(Flag { name, value: None });
         self
     }
 
-    fn with_option(mut self, name: &'static str, value: &str) -> Self {
+    pub fn with_option(mut self, name: &'static str, value: &str) -> Self {
         self.flags.push(Flag { name, value: Some(value.to_owned()) });
         self
     }

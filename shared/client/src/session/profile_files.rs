@@ -122,6 +122,10 @@ impl ProfileFile {
                 group = None;
                 let section = header.rsplit_once(']').map(|(section, _)| plain_section(kind, section));
                 is_in_section = section.is_some();
+                if section.as_deref().is_some_and(|section| lacks_prefix(kind, section)) {
+                    file.warnings
+                        .push(format!("{} begins no profile: in this file, write `[profile NAME]`", place()));
+                }
                 match section {
                     Some(section) => file.add_line(&format!("[{section}]")),
                     // CDK would give the keys below it to the profile above, which may be that of another account.
@@ -193,7 +197,15 @@ fn without_comment(line: &str) -> &str {
 fn setting(line: &str) -> Option<(String, &str)> {
     let (key, value) = line.split_once(['=', ':'])?;
     let key = key.trim().to_ascii_lowercase();
-    (!key.is_empty()).then_some((key, value.trim()))
+    // A line of a shell, such as `export AWS_REGION=…`, sets nothing here.
+    (!key.is_empty() && !key.contains(char::is_whitespace)).then_some((key, value.trim()))
+}
+
+/// Whether a section of the config file is written as one of the credentials file. The tools of AWS ignore it then.
+fn lacks_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
+    const WITHOUT_PREFIX: [&str; 3] = ["default", "plugins", "preview"];
+
+    matches!(kind, EnvConfigFileKind::Config) && !section.contains(' ') && !WITHOUT_PREFIX.contains(&section)
 }
 
 fn plain_section(kind: EnvConfigFileKind, section: &str) -> String {
@@ -267,6 +279,17 @@ mod tests {
             |line| format!("config, line {line} is ignored, because it is not a setting of a profile");
         assert_eq!(file.warnings, [ignored(1), ignored(3)]);
         assert_eq!(file.error.unwrap(), "config, line 5: a `]` is missing");
+    }
+
+    #[test]
+    fn a_profile_without_its_prefix_and_a_line_of_a_shell_are_named() {
+        assert_eq!(
+            config("[dev]\nregion = r\n[default]\nexport AWS_REGION=r\n[sso-session a]").warnings,
+            [
+                "config, line 1 begins no profile: in this file, write `[profile NAME]`",
+                "config, line 4 is ignored, because it is not a setting of a profile",
+            ]
+        );
     }
 
     #[test]

@@ -292,11 +292,9 @@ fn check_app(given: &StartDeploy) -> Result<()> {
         return Err(forms::DEPLOY.wrong_field("appName", "at most 128 letters, digits and `-_./@`"));
     }
     if given.prune && (given.app_name.is_none() || given.assembly.is_none()) {
-        return Err(Error::new(
-            Code::InvalidInput,
-            "`--prune` needs an app with a name, so that cdkd knows which deployed stacks belong to it",
-        )
-        .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`"));
+        return Err(Error::new(Code::InvalidInput, "`--prune` needs an app with a name, so that cdkd knows which deployed stacks belong to it")
+            .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`; `--prune` then destroys only stacks that were \
+                deployed with that name, so a stack that has left the app already has to be destroyed by its name"));
     }
     given.expire_in.as_deref().map(Expiry::parse).transpose()?;
     given.rollback_triggers.as_ref().map_or(Ok(()), RollbackTriggers::check)

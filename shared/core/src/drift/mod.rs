@@ -15,6 +15,7 @@
 
 pub mod aliases;
 pub mod code;
+pub mod consent;
 pub mod hotfixes;
 pub mod not_compared;
 pub mod observations;

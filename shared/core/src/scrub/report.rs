@@ -66,6 +66,9 @@ impl FoundSecret {
     }
 }
 
+/// How the warning about an upload begins.
+pub const SECRET_IN_UPLOAD: &str = "an uploaded cloud assembly still contains a secret";
+
 /// A place in which a secret stood.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SecretLocation {
@@ -455,15 +458,25 @@ impl Report {
             let references: Vec<String> =
                 secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
             let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
+            let deliver = self
+                .command_to_deliver()
+                .map(|command| format!(", and give the resources the new values with {command}"));
             return Err(Error::new(Code::PlaintextSecretsFound, message)
-                .hint(format!(
-                    "rotate these secrets, and give the resources the new values with {}; the report `{text}` in the \
-                     bucket `cdkd-runs-*` says where they were found",
-                    NextCommand::revert_drift([])
-                ))
+                .hint(format!("rotate these secrets{}; the report `{text}` in the bucket `cdkd-runs-*` says where they were found", deliver.unwrap_or_default()))
                 .detail("answer", response));
         }
         Ok(response)
+    }
+
+    /// Returns the command that gives rotated secrets to the stacks that had them. Without stacks, it would revert those of other apps.
+    fn command_to_deliver(&self) -> Option<NextCommand> {
+        let mut stacks = Vec::new();
+        for examined in self.examined.iter().filter(|examined| !examined.secrets.is_empty()) {
+            if let Owner::Stack(key) = &examined.owner {
+                stacks.push(key);
+            }
+        }
+        (!stacks.is_empty()).then(|| NextCommand::revert_drift(stacks))
     }
 
     /// Says how many secrets were found.

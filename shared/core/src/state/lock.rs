@@ -180,10 +180,12 @@ impl Lock {
                 NextCommand::unlock(key)
             ),
         };
+        let renewal =
+            if self.execution().is_some() { "; the run keeps renewing its lock, at present" } else { "" };
         Error::new(
             Code::StackLocked,
             format!(
-                "{key} is locked by `{owner}` ({}) since {} until {}",
+                "{key} is locked by `{owner}` ({}) since {}{renewal} until {}",
                 self.operation().unwrap_or("no operation named"),
                 format_time(since),
                 format_time(self.expires_at()),
@@ -371,7 +373,7 @@ mod tests {
         assert_eq!(
             error.message(),
             "Web (us-east-1) is locked by `arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1` (deploy) since \
-             2026-11-30 20:25:52 UTC until 2026-11-30 20:55:52 UTC"
+             2026-11-30 20:25:52 UTC; the run keeps renewing its lock, at present until 2026-11-30 20:55:52 UTC"
         );
         assert!(error.hint_text().unwrap().contains("stop it"));
         let tool = Lock::parse(br#"{"owner":"ann@host:12","expiresAt":5}"#, &key()).unwrap().refusal(&key());

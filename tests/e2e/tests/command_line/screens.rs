@@ -6,11 +6,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
-use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, world};
+use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, webapp, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use crate::command_line::command::{folder, run, text};
+use crate::command_line::command::{folder, run, run_hinted, text};
 use crate::failures::cancel::{crashing_handler, hang};
 use crate::guards::approval::{TYPIST, in_python};
 
@@ -26,56 +26,22 @@ fn count_lines(screen: &str, start: &str) -> usize {
     screen.lines().filter(|line| line.starts_with(start)).count()
 }
 
-/// Returns a function with its role and its table, which four routes of an API may call.
-fn serverless_app() -> Stack {
-    let arn = |id: &str| json!({ "Fn::GetAtt": [id, "Arn"] });
-    let trust = json!({ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } });
-    let actions =
-        ["BatchGetItem", "DescribeTable", "GetItem", "Query", "Scan"].map(|name| format!("dynamodb:{name}"));
-    let reads = json!({ "Effect": "Allow", "Action": actions, "Resource": arn("Table") });
-
-    let mut resources = json!({
-        "Table": { "Type": "AWS::DynamoDB::Table", "Properties": {
-            "KeySchema": [{ "AttributeName": "id", "KeyType": "HASH" }],
-            "AttributeDefinitions": [{ "AttributeName": "id", "AttributeType": "S" }],
-        } },
-        "Role": { "Type": "AWS::IAM::Role", "Properties": {
-            "AssumeRolePolicyDocument": { "Statement": [trust] },
-            "ManagedPolicyArns": ["arn:aws:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"],
-            "Policies": [{ "PolicyName": "reads", "PolicyDocument": { "Statement": [reads] } }],
-        } },
-        "Function": { "Type": "AWS::Lambda::Function", "Properties": {
-            "Role": arn("Role"), "Runtime": "python3.13", "Handler": "index.handler", "Code": { "ZipFile": "pass" },
-        } },
-    });
-    for route in ["Orders", "Carts", "Reports", "Users"] {
-        let source = format!("arn:aws:execute-api:us-east-1:123456789012:a1b2c3d4e5/prod/GET/{route}");
-        resources[route] = json!({
-            "Type": "AWS::Lambda::Permission",
-            "Metadata": { "aws:cdk:path": format!("Small/Api/Default/{route}/GET/ApiPermission.Test.SmallApi0123ABCD.GET..{route}") },
-            "Properties": {
-                "Action": "lambda:InvokeFunction", "FunctionName": arn("Function"), "Principal": "apigateway.amazonaws.com",
-                "SourceArn": source,
-            },
-        });
-    }
-    Stack::with("Small", &resources)
-}
-
 #[test]
 fn a_first_plan_has_a_line_for_each_resource_and_25_more_at_most() {
     let world = world();
-    let app = folder(&world, "first-plan", &serverless_app().into());
+    let app = folder(&world, "first-plan", &webapp("cdk.out", "WebApp", "FirstPlan", |_| ()));
 
-    let (code, screen) = on_dumb_terminal(&world, &["plan", text(&app)], &json!([]));
+    let (code, screen) = on_dumb_terminal(&world, &["plan", text(&app), "WebApp"], &json!([]));
     let resources =
         screen.lines().filter(|line| line.starts_with("  + ") && line.contains("  AWS::")).count();
-    assert_eq!((code, resources), (Some(0), 7), "{screen}");
+    assert_eq!((code, resources), (Some(0), 15), "{screen}");
     assert!(screen.lines().all(|line| line.chars().count() <= 100), "{screen}");
-    assert_eq!(screen.matches("apigateway.amazonaws.com").count(), 1, "{screen}");
     assert!(screen.lines().count() <= resources + 25, "{screen}");
-    assert_eq!(screen.matches("sts:AssumeRole").count(), 1, "{screen}");
-    assert_eq!(screen.matches("account ").count(), 1, "{screen}");
+    for once in
+        ["account ", "WebApp/Worker may", "sts:AssumeRole", "GetShardIterator", "sns.amazonaws.com may"]
+    {
+        assert_eq!(screen.matches(once).count(), 1, "{once}: {screen}");
+    }
     assert!(!screen.contains('\x1b'), "{screen:?}");
 }
 
@@ -96,9 +62,17 @@ fn a_deploy_has_one_run_id_and_one_question_and_ends_with_its_result() {
 
     // A rollback has notices, and its plan has shown them.
     let rollback = on_dumb_terminal(&world, &["rollback", "Once"], &json!([["[y/N]", "y\n"]]));
-    assert_eq!(rollback.1.matches("the stacks are rolled back to").count(), 1, "{}", rollback.1);
+    assert_eq!(rollback.1.matches("this undoes the run").count(), 1, "{}", rollback.1);
 
-    for (code, screen) in [deploy, rollback] {
+    // The same answer may choose the plan without the move, whose losses stand above the question.
+    let recreate = on_dumb_terminal(&world, &["deploy", text(&second)], &json!([["[y/N]", "r\n"]]));
+    let (above, _) = recreate.1.split_once("[y/N]").unwrap();
+    assert!(above.contains("  - Old  AWS::SQS::Queue\n      ! its data is lost"), "{}", recreate.1);
+    assert!(!world.queue_lives(&queue) && world.queues("Once") == 1, "{}", recreate.1);
+    run(world.aws.api(), &["rollback", "Once", "--dry-run"]).shows("their data is not restored");
+
+    for (code, screen) in [deploy, rollback, recreate] {
+        assert_eq!(screen.matches("[y/N]").count(), 1, "{screen}");
         let counts = ["run ", "account ", "Summary", "Deploy it:"].map(|start| count_lines(&screen, start));
         assert_eq!((code, counts), (Some(0), [1, 1, 1, 0]), "{screen}");
         assert!(screen.lines().last().unwrap().starts_with("Once us-east-1: deployed"), "{screen}");
@@ -195,6 +169,60 @@ fn a_comment_on_a_pull_request_has_the_error_of_the_compiler() {
         "{comment}"
     );
     assert_eq!(said.refuses("SynthesisFailed").matches(error).count(), 1);
+
+    // Some CI systems give the job a terminal.
+    let (_, screen) = on_dumb_terminal(&world, &["plan", text(&app), "--markdown"], &json!([]));
+    let (_, comment) = screen.split_once("### The plan has failed").expect(&screen);
+    assert!(comment.contains(error), "{screen}");
+}
+
+#[test]
+fn the_commands_of_an_incident_fit_a_terminal_and_have_its_colors() {
+    let world = world();
+    let app = |timeout: u32| {
+        let queue = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": timeout } });
+        App::from([
+            Stack::with("FittingProductionData", &json!({ "P": setting(&json!(timeout.to_string())) })),
+            Stack::with("FittingProductionApi", &json!({ "Q": queue })).after(&["FittingProductionData"]),
+        ])
+    };
+    world.deploy(app(30));
+    let claims = json!({ "startedBy": "pipeline/GitHubActions", "commit": "c0ffee".repeat(6) });
+    world.deploy_with(app(99_999), claims).refused("ProvisioningFailed");
+
+    for command in ["status", "history"] {
+        let (_, screen) = on_dumb_terminal(&world, &[command, "Fitting*"], &json!([]));
+        let is_too_wide =
+            |line: &str| line.chars().count() > 100 && !line.trim_start().starts_with("`cdkdctl");
+        assert!(screen.contains("FittingProductionApi") && !screen.lines().any(is_too_wide), "{screen}");
+    }
+
+    let mut logs = world.aws.api().cdkdctl().unwrap();
+    let output = logs
+        .args(["logs", "FittingProductionApi"])
+        .env("CLICOLOR_FORCE", "1")
+        .env_remove("NO_COLOR")
+        .output()
+        .unwrap();
+    let screen = String::from_utf8(output.stdout).unwrap();
+    assert!(screen.contains("\x1b[31mProvisioningFailed\x1b[0m") && !screen.contains("u001b"), "{screen:?}");
+}
+
+#[test]
+fn a_stack_that_left_the_app_before_it_had_a_name_is_pointed_out() {
+    let world = world();
+    let api = world.aws.api();
+    let stack = |name: &str| producer(&format!("Left-{name}"), &[]);
+    world.deploy([stack("Data"), stack("Reports")]);
+
+    let with_path =
+        |manifest: &mut Value| manifest["artifacts"]["Left-Data"]["displayName"] = json!("Left/Data");
+    let app = folder(&world, "left", &App::from(stack("Data")).manifest(with_path));
+    let refusal = run(api, &["destroy", text(&app), "Left/Reports"]).refuses("is still deployed");
+    assert!(!refusal.contains("did you mean"), "{refusal}");
+
+    run_hinted(api, &refusal, "cdkdctl destroy").shows("destroyed");
+    assert_eq!([world.queues("Left-Data"), world.queues("Left-Reports")], [1, 0]);
 }
 
 #[test]

@@ -174,7 +174,8 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
         );
         world.check_removed(old);
         world.check_as_deployed(&[new, "RenamedReader"]);
-        cdkdctl(&world, &format!("plan renamed-stack/{step} --moves {file} --fail")).shows("done already");
+        cdkdctl(&world, &format!("plan renamed-stack/{step} --moves {file} --fail"))
+            .shows("Nothing to change");
     };
 
     // The file lists the resources that keep their logical ids.

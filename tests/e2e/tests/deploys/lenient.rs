@@ -286,9 +286,12 @@ fn a_mapping_file_may_have_construct_paths() {
     // The file stays in the pipeline, although the queue is renamed again.
     let later = folder(&world, "by-path-later", &app("Third"));
     let arguments = ["deploy", text(&later), "--moves", text(&file), "--moves", "auto"];
-    run(api, &arguments).shows("1 moved");
-    run(api, &arguments).shows("unchanged");
-    run(api, &["plan", text(&later), "--moves", text(&file)]).shows("the old resource is not deployed");
+    let renamed = run(api, &arguments).shows("1 moved");
+    let afterwards = run(api, &arguments).shows("unchanged");
+    assert!(
+        renamed.contains("the old resource is not deployed") && !afterwards.contains("mapping file"),
+        "{renamed}{afterwards}"
+    );
     assert_eq!(world.physical_id("ByPath", "Third1A2B"), url);
     world.destroy("ByPath");
 }

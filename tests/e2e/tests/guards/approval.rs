@@ -157,8 +157,11 @@ fn p34_a_terminal_asks_and_a_pipeline_is_refused() {
 
     let renamed = folder(&world, "renamed", &app("New", "s3:*"));
     run(api, &["deploy", text(&renamed), "--refuse-data-loss"]).refuses("--allow-data-loss Asked.Old");
-    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&renamed)], "n\nn\n");
-    assert!(!is_deployed && screen.contains("it may delete the data in Asked/Reports/Old"), "{screen}");
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&renamed)], "n\n");
+    assert!(
+        !is_deployed && screen.contains("- Asked/Reports/Old AWS::SQS::Queue ! its data is lost"),
+        "{screen}"
+    );
     let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&renamed)], "\n");
     assert!(
         is_deployed && screen.contains("1 moved") && world.queue_lives(&url) && world.queues("Asked") == 1,
@@ -206,7 +209,7 @@ fn a_terminal_makes_a_plan_only_if_there_is_something_to_ask() {
     let (is_deployed, _, screen) = deploy("moved", &with("New", "third"), "y\n");
     assert!(is_deployed && screen.contains("Move the identical resources"), "{screen}");
     assert!(world.parameters("Typed").contains(&id), "{screen}");
-    let (is_deployed, plans, screen) = deploy("not-moved", &with("Last", "fourth"), "n\n");
+    let (is_deployed, plans, screen) = deploy("not-moved", &with("Last", "fourth"), "r\n");
     assert!(is_deployed && plans == 2 && world.held("Typed") == "fourth", "{screen}");
     assert!(!world.parameters("Typed").contains(&id), "{screen}");
 

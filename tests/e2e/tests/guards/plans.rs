@@ -56,7 +56,7 @@ fn a_plan_is_text_and_document_and_a_pipeline_may_fail_because_of_it() {
     assert!(said.starts_with("PlanProducer (us-east-1): 2 to create\n"), "{said}");
     let shown = world.result(&new)["shown"].to_string();
     assert!(shown.contains("(known after `Queue.QueueName`)") && !said.contains("+ Value"), "{shown}");
-    assert!(said.contains("+ plans-keep: \"kept\""), "{said}");
+    assert!(said.contains("plans-keep = \"kept\""), "{said}");
     plan(&world, app(false), &["PlanProducer"], true).refused("PlanHasChanges");
     world.deploy(app(false));
 

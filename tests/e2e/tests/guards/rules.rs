@@ -68,8 +68,13 @@ fn a_stack_changes_only_by_a_saved_plan_and_loses_only_named_data() {
     api.json(Json::Ssm, "PutParameter", &by_hand).unwrap();
     run(api, &["drift", "Prod", "--revert", "--yes"]).refuses("RefusedByRule");
     assert_eq!(world.held("Prod"), "by hand");
-    let (has_succeeded, screen) = on_terminal(&world, &["drift", "Prod", "--revert"], "y\ny\n");
-    assert!(has_succeeded && world.held("Prod") == "one", "{screen}");
+    // The first revert finds the drift on record already, and the second has to record it.
+    for _ in 0..2 {
+        api.json(Json::Ssm, "PutParameter", &by_hand).unwrap();
+        let (has_succeeded, screen) = on_terminal(&world, &["drift", "Prod", "--revert"], "y\nn\n");
+        assert!(has_succeeded && world.held("Prod") == "one", "{screen}");
+        assert_eq!(screen.matches("[y/N]").count(), 1, "{screen}");
+    }
 
     let planned = world.run("cdkd-destroy", &json!({ "stacks": ["Prod"], "dryRun": true })).output();
     let destroy = ["destroy", "Prod", "--yes", "--plan", planned["planId"].as_str().unwrap()];

@@ -178,7 +178,7 @@ fn a_stack_is_described_by_dates_and_constructs_until_it_is_no_longer_managed() 
         folder(&world, name, &App::from(Stack::with("Worded", &resources)))
     };
     let first = app("worded-first", json!({ "Old": setting(&json!("old")) }));
-    run(api, &["plan", text(&first), "--expire-in", "3d"]).shows("+ Expires: \"20");
+    run(api, &["plan", text(&first), "--expire-in", "3d"]).shows("Expires = \"20");
     run(api, &["deploy", text(&first)]).shows("deployed");
 
     let second = app("worded-second", json!({ "New": setting(&json!({ "Ref": "Jobs" })) }));

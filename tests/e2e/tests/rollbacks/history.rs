@@ -55,7 +55,8 @@ fn a_deploy_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
         assert_eq!([world.held("BackA"), world.held("BackB")], ["two", "one"]);
     }
     let back = ["rollback", "--to", first.name()];
-    run(api, &[&back[..], &["--dry-run"]].concat()).shows("their data is not restored");
+    let plan = run(api, &[&back[..], &["--dry-run"]].concat()).shows("! the stack is destroyed");
+    assert!(!plan.contains("their data is not restored"), "no deploy since has deleted any: {plan}");
     run(api, &back).refuses("ApprovalRequired");
     world.deploy(consumer("BackOther", &["back-x"]));
     run(api, &[&back[..], &["--yes"]].concat()).refuses("StackHasActiveImportsError");
@@ -155,6 +156,7 @@ fn an_earlier_revision_with_a_secret_is_deleted() {
             &json!({ "Name": "history/typed", "SecretString": plain }),
         )
         .unwrap();
+    world.deploy(with_value("Careless", "before the leak", &json!({})));
     world.deploy(with_value("Careless", plain, &json!({})));
     world.deploy(with_value("Careless", reference, &json!({})));
     assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": ["Careless"] })).word(), "cleaned");
@@ -163,4 +165,8 @@ fn an_earlier_revision_with_a_secret_is_deleted() {
         .run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["Careless"] }))
         .refused("CannotRollBack");
     assert!(refused.to_string().contains("no longer kept"), "{refused}");
+
+    let hint = refused["hint"].as_str().unwrap();
+    crate::command_line::command::run_hinted(world.aws.api(), hint, "cdkdctl rollback").shows("deployed");
+    assert_eq!(world.held("Careless"), "before the leak");
 }

@@ -207,9 +207,49 @@ fn the_live_release_is_rolled_back_together_with_its_failed_attempt() {
     world.fail(PARAMETER, "UPDATE", "a bad hotfix");
     world.try_deploy(app("2", "a bad hotfix")).refused("ProvisioningFailed");
 
-    let said = run(world.aws.api(), &["rollback", "SecondTry*", "--yes"]).shows("is live");
+    let said = run(world.aws.api(), &["rollback", "SecondTryB", "--yes"]).shows("is live");
     run(world.aws.api(), &command_in(&said, "cdkdctl rollback")).shows("deployed");
     assert_eq!(names.map(|name| world.held(name)), ["1", "1"]);
+}
+
+#[test]
+fn the_rollback_of_a_stack_that_has_undone_itself_names_those_that_had_finished() {
+    let world = world();
+    let names = ["UndoneData", "UndoneApi"];
+    let app = |first, second| settings(&[(names[0], first), (names[1], second)]);
+    world.deploy(app("1", "1"));
+    world.fail(PARAMETER, "UPDATE", "2 is undone");
+    world.try_deploy(app("2", "2 is undone")).refused("ProvisioningFailed");
+
+    let said = run(world.aws.api(), &["rollback", "UndoneApi", "--yes"]).shows("still live in UndoneData");
+    assert!(!said.contains("this undoes"), "{said}");
+    run_hinted(world.aws.api(), &said, "cdkdctl rollback").shows("deployed");
+    assert_eq!(names.map(|name| world.held(name)), ["1", "1"]);
+}
+
+#[test]
+fn the_destroy_after_a_first_deploy_leaves_what_was_imported() {
+    let world = world();
+    let api = world.aws.api();
+    api.json(
+        Json::Ssm,
+        "PutParameter",
+        &json!({ "Name": "older-than-stack", "Value": "x", "Type": "String" }),
+    )
+    .unwrap();
+    let older = json!({ "Type": PARAMETER, "Properties": { "Name": "older-than-stack", "Value": "x", "Type": "String" } });
+    let app = App::from([
+        Stack::with("OlderA", &json!({ "Older": older })),
+        Stack::with("OlderB", &json!({ "P": setting(&json!("after the import")) })).after(&["OlderA"]),
+    ]);
+    world.fail(PARAMETER, "CREATE", "after the import");
+    world
+        .deploy_with(app, json!({ "adopt": { "OlderA:Older": "older-than-stack" } }))
+        .refused("ProvisioningFailed");
+
+    let status = run(api, &["status", "Older*"]).shows("to remove them");
+    run_hinted(api, &status, "cdkdctl destroy OlderA").shows("destroyed");
+    api.json(Json::Ssm, "GetParameter", &json!({ "Name": "older-than-stack" })).unwrap();
 }
 
 #[test]
@@ -232,7 +272,11 @@ fn a_rollback_of_too_few_stacks_names_the_command_with_the_others() {
 
     let together = "`cdkdctl rollback FewApi FewData FewWeb --region us-east-1 --to ";
     run(api, &["rollback", "FewWeb", "--dry-run"]).refuses(together);
-    run(api, &["rollback", "FewData", "--yes"]).refuses(together);
+    let guarded = run(api, &["rollback", "FewData", "--yes", "--refuse-data-loss"]).refuses(together);
+    assert!(
+        command_in(&guarded, "cdkdctl rollback").iter().any(|word| *word == "--refuse-data-loss"),
+        "{guarded}"
+    );
     let refusal = run(api, &["rollback", "FewApi", "--yes"]).refuses("OutputNotFound");
 
     run(api, &command_in(&refusal, "cdkdctl rollback")).shows("deployed");

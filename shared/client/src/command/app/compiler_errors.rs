@@ -13,12 +13,17 @@ const SHORTEST_SECRET: usize = 8;
 #[derive(Default)]
 pub struct CompilerErrors {
     lines: Vec<String>,
+    /// Whether an error has ended with a colon, so that the indented lines below it have its causes.
+    is_in_list: bool,
 }
 
 impl CompilerErrors {
     pub fn add(&mut self, line: &str) {
-        if self.lines.len() < MOST_LINES && is_about_error(line.trim()) {
-            self.lines.push(line.trim().to_owned());
+        let words = line.trim();
+        self.is_in_list &= line.starts_with(char::is_whitespace) && !is_of_library(words);
+        if self.lines.len() < MOST_LINES && (self.is_in_list || is_about_error(words)) {
+            self.lines.push(words.to_owned());
+            self.is_in_list |= words.ends_with(':');
         }
     }
 
@@ -35,10 +40,15 @@ impl CompilerErrors {
     }
 }
 
+/// Whether a line belongs to a stack trace, or only names a place in a library.
+fn is_of_library(line: &str) -> bool {
+    let is_place_in_package = line.contains("node_modules/") && !line.contains(' ');
+    let is_trace = ["at ", "...", "File \"<"].iter().any(|start| line.starts_with(start));
+    is_trace || is_place_in_package || line.contains("site-packages")
+}
+
 fn is_about_error(line: &str) -> bool {
-    let is_of_library =
-        line.starts_with("at ") || line.contains("site-packages") || line.starts_with("File \"<");
-    if is_of_library {
+    if is_of_library(line) {
         return false;
     }
 
@@ -47,7 +57,9 @@ fn is_about_error(line: &str) -> bool {
         word.ends_with("error") || word.ends_with("exception")
     };
     // CDK puts the name of an error between guillemets.
-    line.split_whitespace().take(6).any(names_error) || line.starts_with('«') || begins_with_place(line)
+    line.split_whitespace().take(6).any(names_error)
+        || line.trim_start_matches('[').starts_with('«')
+        || begins_with_place(line)
 }
 
 /// Whether a line begins with a place in a source file, as Go, Node.js and Python write it.
@@ -93,6 +105,22 @@ mod tests {
         ] {
             assert!(!is_about_error(line), "{line}");
         }
+    }
+
+    #[test]
+    fn a_failed_validation_is_kept_with_its_causes() {
+        let mut errors = CompilerErrors::default();
+        for line in [
+            "/app/node_modules/aws-cdk-lib/core/lib/private/synthesis.js:2",
+            "[«ValidationFailedWithErrors» Validation failed with the following errors:",
+            "  [Web/Api] The REST API doesn't contain any methods",
+            "    ...aws-cdk-lib, node internals...",
+            "  what the app has logged",
+        ] {
+            errors.add(line);
+        }
+        assert_eq!(errors.lines.len(), 2, "{:?}", errors.lines);
+        assert_eq!(errors.lines[1], "[Web/Api] The REST API doesn't contain any methods");
     }
 
     #[test]

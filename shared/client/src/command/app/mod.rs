@@ -34,7 +34,7 @@ use tempfile::TempDir;
 
 use self::argument::is_assembly;
 use self::folder::{DEFAULT_OUTPUT, is_app};
-use self::relay::Relayed;
+use self::relay::{Relayed, Route};
 use self::settings::{Settings, unusable};
 use self::stage::Stage;
 use self::synthesis::Runner;
@@ -236,7 +236,7 @@ impl App {
         arguments.extend(self.stacks.iter().map(String::as_str));
         arguments.extend(config.quiet.then_some("--quiet"));
         arguments.extend(config.json.then_some("--json"));
-        relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors)
+        relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors, Route::for_command(config))
     }
 
     /// Returns the content of the assembly if it is a zip. One that the service would not open is refused.

@@ -13,6 +13,7 @@ use cdkd_core::Code;
 use cdkd_core::error::Cause;
 
 use crate::app::compiler_errors::CompilerErrors;
+use crate::config::Config;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
@@ -27,12 +28,32 @@ pub enum Relayed {
     Both,
 }
 
+/// How that output gets there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// The tool has the terminal, and keeps its colors and its progress bars.
+    Direct,
+    /// The command reads each line, escapes it, and keeps the errors.
+    Piped,
+}
+
+impl Route {
+    /// Some CI systems give a job a terminal, and its comment on a pull request needs the errors all the same.
+    pub fn for_command(config: &Config) -> Self {
+        let writes_comment = config.origin("markdown").is_some();
+        if io::stderr().is_terminal() && !writes_comment { Self::Direct } else { Self::Piped }
+    }
+}
+
+/// The start of a tip for people who have typed `cdk synth` themselves.
+const ABOUT_CDK_SYNTH: &str = "Supply a stack id (";
+
 /// The detail of an error that has the lines of [`CompilerErrors`].
 const COMPILER_ERRORS: &str = "compilerErrors";
 
-pub fn run(command: Command, relayed: Relayed) -> Result<()> {
+pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
     let program = command.get_program().display().to_string();
-    let ended = wait_for(command, relayed);
+    let ended = wait_for(command, relayed, route);
     let (status, errors) =
         ended.map_err(|error| Error::with_code(Code::SynthesisFailed, format!("{program}: {error}")))?;
 
@@ -46,8 +67,8 @@ pub fn run(command: Command, relayed: Relayed) -> Result<()> {
 }
 
 /// Does the same as [`run`] for another program than the CDK CLI. `failure` is the message if it fails.
-pub fn run_other(command: Command, relayed: Relayed, failure: &str) -> Result<()> {
-    run(command, relayed).map_err(|error| {
+pub fn run_other(command: Command, relayed: Relayed, route: Route, failure: &str) -> Result<()> {
+    run(command, relayed, route).map_err(|error| {
         Error::from(Cause { message: failure.to_owned(), ..Cause::clone(&error) }).hint(SEE_ABOVE)
     })
 }
@@ -75,9 +96,12 @@ pub fn with_compiler_errors(error: &Error) -> String {
     paragraphs.join("\n\n")
 }
 
-fn wait_for(mut command: Command, relayed: Relayed) -> io::Result<(ExitStatus, CompilerErrors)> {
-    let is_terminal = io::stderr().is_terminal();
-    if relayed == Relayed::Nothing || is_terminal {
+fn wait_for(
+    mut command: Command,
+    relayed: Relayed,
+    route: Route,
+) -> io::Result<(ExitStatus, CompilerErrors)> {
+    if relayed == Relayed::Nothing || route == Route::Direct {
         if relayed == Relayed::Nothing {
             command.stderr(Stdio::null());
         } else if relayed == Relayed::Both {
@@ -110,6 +134,9 @@ impl Messages {
             for line in BufReader::new(reader).split(b'\n').map_while(io::Result::ok) {
                 let line = String::from_utf8_lossy(&line).trim_end_matches('\r').replace('\r', "\n");
                 let line = console::strip_ansi_codes(&line);
+                if line.starts_with(ABOUT_CDK_SYNTH) {
+                    continue;
+                }
                 log.announce(&line);
                 let _nobody_waits = sender.send(line.into_owned());
             }

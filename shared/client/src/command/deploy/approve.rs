@@ -5,6 +5,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::{DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss};
+use cdkd_core::render::plan::without_moves;
 use cdkd_core::run::documents::result::{Outcome, StackResult};
 use cdkd_core::stack_plan::view::approval;
 use cdkd_core::{Code, NextCommand};
@@ -30,8 +31,8 @@ const LOST_PLACE: &str =
 /// Why a person is asked who has confirmed another plan in the same command.
 const OTHER_PLAN: &str = "the plan changed after you approved it";
 
-/// Why a person is asked who has declined a plan with moves.
-const WITHOUT_MOVES: &str = "it does not move the identical resources";
+/// Why a person is asked about a plan whose offer of moves cannot be followed.
+const CANNOT_MOVE: &str = "it cannot move the identical resources";
 
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
@@ -49,23 +50,22 @@ pub struct Approver {
 
 /// What has happened in a command before it has made its latest plan.
 #[derive(Clone, Copy)]
-struct Earlier {
+struct Earlier<'p> {
     has_lost_place: bool,
     /// Whether a person has agreed to a plan that does not cover the latest one.
     has_confirmed_other_plan: bool,
-    moves: Moves,
+    moves: Moves<'p>,
 }
 
 /// What a question has to do with the moves that a plan offers.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Moves {
+#[derive(Clone, Copy)]
+enum Moves<'p> {
     NotOffered,
-    /// The plan has them already, so one answer agrees to them and to all else.
-    Offered,
-    /// The person has declined them, and has not been asked about anything else.
-    Declined,
-    /// The person has declined a plan that had them, and needed an approval.
-    DeclinedWithPlan,
+    /// The plan has them already, so one answer agrees to them and to all else. The same answer may choose the other plan.
+    Offered {
+        without: &'p Ended,
+    },
+    Impossible,
 }
 
 /// Why a plan may be deployed, or has to make way for another.
@@ -73,8 +73,8 @@ enum Moves {
 enum Consent {
     NotNeeded,
     Confirmed,
-    /// The person wants no moves, so the plan without them has to be approved.
-    MovesDeclined(Moves),
+    /// The person has confirmed the plan without the moves instead.
+    WithoutMoves,
 }
 
 impl Approver {
@@ -110,12 +110,10 @@ impl Approver {
     }
 
     /// Fails unless the plan may be deployed. Shows it if it needs an approval.
-    fn approve(self, planned: &Ended, earlier: Earlier, terminal: &Terminal) -> Result<Consent> {
+    fn approve(self, planned: &Ended, earlier: Earlier<'_>, terminal: &Terminal) -> Result<Consent> {
         let show = || terminal.announce_plan(&planned.plan_to_approve(terminal));
-        // What AWS will say is only predicted, so AWS has the last word.
-        let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
         let (predictions, refusals): (Vec<_>, Vec<_>) =
-            planned.refusals().into_iter().partition(|refusal| predicted.contains(&refusal.code.as_str()));
+            planned.refusals().into_iter().partition(is_prediction);
         if let Some(refusal) = refusals.into_iter().next() {
             show();
             return Err(refusal.into());
@@ -149,40 +147,25 @@ impl Approver {
         if earlier.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
             concerns.push(OTHER_PLAN.to_owned());
         }
-        concerns.extend((earlier.moves == Moves::DeclinedWithPlan).then(|| WITHOUT_MOVES.to_owned()));
-        match earlier.moves {
-            Moves::Offered if concerns.is_empty() => {
-                show();
-                return ask_for_moves(terminal);
-            }
-            // A run that stops to ask would offer the moves again.
-            Moves::Declined if concerns.is_empty() => return Ok(Consent::Confirmed),
-            _ if concerns.is_empty() => return Ok(Consent::NotNeeded),
-            _ => {}
+        concerns.extend(matches!(earlier.moves, Moves::Impossible).then(|| CANNOT_MOVE.to_owned()));
+        if let Moves::Offered { without } = earlier.moves {
+            show();
+            return ask_about_moves(planned, without, &concerns, terminal);
+        }
+        if concerns.is_empty() {
+            return Ok(Consent::NotNeeded);
         }
 
         show();
-        terminal.announce(&format!("This deploy needs your approval, because {}.", concerns.join(", and ")));
-        if earlier.moves == Moves::Offered {
-            let is_agreed = is_yes(&terminal.ask("Move the identical resources, and deploy it? [y/N] ")?);
-            return Ok(if is_agreed {
-                Consent::Confirmed
-            } else {
-                Consent::MovesDeclined(Moves::DeclinedWithPlan)
-            });
-        }
-        if terminal.confirm("Deploy it?")? {
-            Ok(Consent::Confirmed)
-        } else {
-            Err(Error::with_code(Code::NotConfirmed, "the deploy was not approved"))
-        }
+        announce_concerns(&concerns, terminal);
+        if terminal.confirm("Deploy it?")? { Ok(Consent::Confirmed) } else { Err(not_approved()) }
     }
 
     /// Makes a plan, and has it approved. A person is first shown the plan with the moves that it offers.
     async fn plan_and_approve(
         self,
         request: &mut Request,
-        mut earlier: Earlier,
+        mut earlier: Earlier<'_>,
         terminal: &Terminal,
     ) -> Result<(Ended, Consent)> {
         let planning = &terminal.for_tentative_run();
@@ -200,13 +183,16 @@ impl Approver {
 
             let cannot_move =
                 with_moves.refusals().iter().any(|refusal| refusal.code == Code::CannotMove.name());
-            let consent = if cannot_move {
-                Consent::MovesDeclined(Moves::DeclinedWithPlan)
-            } else {
-                self.approve(&with_moves, Earlier { moves: Moves::Offered, ..earlier }, terminal)?
-            };
-            let Consent::MovesDeclined(moves) = consent else { return Ok((with_moves, consent)) };
-            earlier.moves = moves;
+            if !cannot_move {
+                let offer = Earlier { moves: Moves::Offered { without: &planned }, ..earlier };
+                let consent = self.approve(&with_moves, offer, terminal)?;
+                if consent != Consent::WithoutMoves {
+                    return Ok((with_moves, consent));
+                }
+                request.input.move_resources = as_given;
+                return Ok((planned, Consent::Confirmed));
+            }
+            earlier.moves = Moves::Impossible;
             request.input.move_resources = as_given;
         }
 
@@ -215,12 +201,47 @@ impl Approver {
     }
 }
 
-/// Asks about a plan that needs no approval but for its moves.
-fn ask_for_moves(terminal: &Terminal) -> Result<Consent> {
-    let response =
-        terminal.ask("Move the identical resources instead of deleting and recreating them? [Y/n] ")?;
-    let is_declined = ["n", "no"].contains(&response.to_lowercase().as_str());
-    Ok(if is_declined { Consent::MovesDeclined(Moves::Declined) } else { Consent::Confirmed })
+/// What AWS will say is only predicted, so AWS has the last word.
+fn is_prediction(refusal: &Cause) -> bool {
+    [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name).contains(&refusal.code.as_str())
+}
+
+fn announce_concerns(concerns: &[String], terminal: &Terminal) {
+    if !concerns.is_empty() {
+        terminal.announce(&format!("This deploy needs your approval, because {}.", concerns.join(", and ")));
+    }
+}
+
+fn not_approved() -> Error {
+    Error::with_code(Code::NotConfirmed, "the deploy was not approved")
+}
+
+/// Asks once whether to deploy with the moves, without them, or not at all. The plan `with` them has just been shown, and has the
+/// `concerns`.
+fn ask_about_moves(
+    with: &Ended,
+    without: &Ended,
+    concerns: &[String],
+    terminal: &Terminal,
+) -> Result<Consent> {
+    let can_recreate = without.refusals().iter().all(is_prediction);
+    if can_recreate {
+        terminal.announce_plan(&format!(
+            "\n{}\n",
+            without_moves(with.shown(), without.shown(), terminal.width())
+        ));
+    }
+    announce_concerns(concerns, terminal);
+
+    let yes_or_no = if concerns.is_empty() { "Y/n" } else { "y/N" };
+    let other = if can_recreate { " (r recreates them instead)" } else { "" };
+    let answer = terminal.ask(&format!("Move the identical resources, and deploy?{other} [{yes_or_no}] "))?;
+    match answer.to_lowercase().as_str() {
+        "r" | "recreate" if can_recreate => Ok(Consent::WithoutMoves),
+        "" if concerns.is_empty() => Ok(Consent::Confirmed),
+        answer if is_yes(answer) => Ok(Consent::Confirmed),
+        _ => Err(not_approved()),
+    }
 }
 
 /// Whether an input relies on something that an earlier installation would ignore with a warning.

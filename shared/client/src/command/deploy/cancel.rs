@@ -75,7 +75,11 @@ impl Cancel {
             stack = Some(Deployed { client: &client, config, terminal }.name().await?.0);
         }
 
-        let run = choose(runs, self.target.as_deref(), stack.as_deref())?;
+        let Some(run) = choose(runs, self.target.as_deref(), stack.as_deref())? else {
+            return Err(
+                Box::pin(self.nothing_in_progress(Deployed { client: &client, config, terminal })).await
+            );
+        };
         let execution = &run.execution.arn;
         if config.print {
             print::command(config, terminal, &aws_command(&client, &run));
@@ -108,6 +112,26 @@ impl Cancel {
         // The command is printed anyway, so nobody gets a second question.
         let terminal = &if asks_first { terminal.without_questions() } else { terminal.clone() };
         Box::pin(conclude(&client, &run, ended, config, terminal)).await
+    }
+
+    /// Returns the error for a run that has ended. A rollback without its stack might undo the deploy of another one.
+    async fn nothing_in_progress(&self, deployed: Deployed<'_>) -> Error {
+        let mut hint = format!("{} lists the newest runs", NextCommand::runs());
+        let Some(target) = &self.target else {
+            return Error::with_code(Code::InvalidInput, "no deploy or destroy is in progress").hint(hint);
+        };
+
+        if let Ok(key) =
+            deployed.client.find_stack(&target.replace('/', "-"), deployed.config.only_region()).await
+        {
+            hint = format!(
+                "{hint}, and {} undoes the last deploy of {}",
+                NextCommand::rollback([&key]),
+                key.stack
+            );
+        }
+        Error::with_code(Code::InvalidInput, format!("no deploy or destroy of `{target}` is in progress"))
+            .hint(hint)
     }
 }
 
@@ -167,8 +191,8 @@ async fn describe(client: &Client, execution: Execution) -> Result<Option<Runnin
     Ok(Some(Running { execution, stacks, started_by, has_begun }))
 }
 
-/// Finds the run that is meant. `stack` is the target as the name of a stack.
-fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> Result<Running> {
+/// Finds the run that is meant, if it is in progress. `stack` is the target as the name of a stack.
+fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> Result<Option<Running>> {
     if let Some(target) = target {
         let has_stack = |run: &Running| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
         let meanings: [&dyn Fn(&Running) -> bool; 4] = [
@@ -192,16 +216,7 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
         return Err(Error::with_code(Code::InvalidInput, message)
             .hint(format!("name one of them: {}", commands.join(" or "))));
     }
-    runs.pop().ok_or_else(|| {
-        let of_target = target.map(|target| format!(" of `{target}`")).unwrap_or_default();
-        Error::with_code(Code::InvalidInput, format!("no deploy or destroy{of_target} is in progress")).hint(
-            format!(
-                "{} lists the newest runs, and {} undoes the last deploy",
-                NextCommand::runs(),
-                NextCommand::rollback([])
-            ),
-        )
-    })
+    Ok(runs.pop())
 }
 
 /// Returns how the stacks are rolled back that had finished before a deploy was cancelled.
@@ -271,7 +286,7 @@ async fn conclude(
     let outcomes = if is_deploy { outcomes_in_words(&summaries, offers_rollback) } else { String::new() };
     terminal.print(&terminal.fit_result(&format!("{verdict}{outcomes}")));
     if let Some(hint) = hint {
-        terminal.print(&terminal.with_account_flags(&format!("hint: {hint}")));
+        terminal.print_prose(&format!("hint: {hint}"));
         return Ok(());
     }
 
@@ -331,7 +346,8 @@ mod tests {
             started_by: String::new(),
             has_begun,
         });
-        choose(runs.into(), target, target).map(|run| run.name().to_owned())
+        choose(runs.into(), target, target)
+            .map(|run| run.map_or_else(|| "none".to_owned(), |run| run.name().to_owned()))
     }
 
     #[test]
@@ -346,6 +362,6 @@ mod tests {
         for target in [None, Some("abc")] {
             assert!(chosen(target).unwrap_err().message.starts_with("several runs are in progress"));
         }
-        assert!(chosen(Some("Net")).unwrap_err().message.starts_with("no deploy or destroy of `Net`"));
+        assert_eq!(chosen(Some("Net")).unwrap(), "none");
     }
 }

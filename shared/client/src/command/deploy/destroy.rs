@@ -561,9 +561,11 @@ async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) ->
         let mut consumers = BTreeSet::new();
         for key in keys {
             let (lines, others) = run.describe(client, key, &all, terminal).await?;
-            terminal.print(&lines);
+            terminal.print_prose(&lines);
             for reader in remaining_readers(&reads, key, &all) {
-                terminal.print(&terminal.paint_result(Color::Yellow, &format!("  ! {reader}")));
+                terminal.print(
+                    &terminal.paint_result(Color::Yellow, &terminal.fit_result(&format!("  ! {reader}"))),
+                );
             }
             consumers.extend(others);
         }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use cdkd_client::{Client, Error, Result};
+use cdkd_core::error::Cause;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::name::RecordKey;
@@ -13,6 +14,7 @@ use cdkd_core::run::rollback::request::WiderRollback;
 use cdkd_core::run::rollback::target::NamedStacks;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
+use serde_json::json;
 
 use crate::account::connect;
 use crate::app::folder::is_app;
@@ -188,7 +190,7 @@ impl Rollback {
         GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
         let request = Request::new(client.clone(), input.clone());
         match Box::pin(self.go_back(request, config, terminal)).await {
-            Err(error) => Err(Box::pin(with_other_rollback(error, &client, &input)).await),
+            Err(error) => Err(Box::pin(self.with_other_rollback(error, &client, &input, terminal)).await),
             done => done,
         }
     }
@@ -215,8 +217,10 @@ impl Rollback {
             terminal.print(&text);
             return planned.refusals().into_iter().next().map_or(Ok(()), |refusal| Err(refusal.into()));
         }
-        let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
+        let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         if let Some(error) = ended.error {
+            // They say what the rollback does, and it has not done that.
+            ended.view.notices.clear();
             terminal.note(show::summary(&ended.view, terminal).trim_end());
             return Err(error);
         }
@@ -244,32 +248,88 @@ async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Resu
         .hint(format!("name the stacks to roll back, or add `--app-name {name}` to undo that deploy anyway")))
 }
 
-/// Says how to go on if the earlier version of a stack does not fit the other stacks. The usual hints of these errors are about changing the app.
-async fn with_other_rollback(error: Error, client: &Client, input: &StartDeploy) -> Error {
-    let codes =
-        [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound];
-    let has_consumers = error.is(Code::StackHasActiveImportsError);
-    if !has_consumers && !codes.into_iter().any(|code| error.is(code)) {
-        return error;
+impl Rollback {
+    /// Says how to go on if the earlier version of a stack does not fit the other stacks. The usual hints of these errors are about
+    /// changing the app.
+    async fn with_other_rollback(
+        &self,
+        error: Error,
+        client: &Client,
+        input: &StartDeploy,
+        terminal: &Terminal,
+    ) -> Error {
+        const NAMED: usize = 5;
+
+        let codes =
+            [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound];
+        let has_consumers = error.is(Code::StackHasActiveImportsError);
+        if !has_consumers && !codes.into_iter().any(|code| error.is(code)) {
+            return error;
+        }
+
+        if let Some(wider) = wider_rollback(client, input).await
+            && stacks_in_the_way(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
+        {
+            let added: Vec<String> = wider.added.iter().map(|key| key.stack.to_string()).collect();
+            let added = abridged(&added, NAMED, ", ");
+            let parameters = if self.parameters.is_empty() { "" } else { ", and add the same `--parameter`" };
+            let together = format!(
+                "to roll the stacks back together, run {}{parameters}",
+                self.with_same_flags(wider.command)
+            );
+
+            // Without a stack to blame, it is only a guess that the others are the cause.
+            if stacks_in_the_way(&error).next().is_none() {
+                return error
+                    .hint(format!("this rollback leaves out {added}, which changed too; {together}"));
+            }
+            terminal.detail(&error.message);
+            let message = format!(
+                "{} cannot be rolled back without {added}, because the references between these stacks have changed",
+                abridged(&input.stacks, NAMED, ", ")
+            );
+            return Error::from(Cause { message, ..Cause::clone(&error) }).hint(together);
+        }
+        if has_consumers {
+            return error;
+        }
+        error.hint(format!(
+            "to roll back to another deploy, find its run with {}, and give it to `--to`",
+            NextCommand::history([])
+        ))
     }
 
-    if let Some(wider) = wider_rollback(client, input).await
-        && stacks_in_the_way(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
-    {
-        let added: Vec<String> = wider.added.iter().map(|key| key.stack.to_string()).collect();
-        return error.hint(format!(
-            "this rollback leaves out {}, which changed too; to roll the stacks back together, run {}",
-            abridged(&added, 5, ", "),
-            wider.command
-        ));
+    /// Gives the rollback of more stacks the guards and the choices of this one. `--yes` has agreed only to the stacks that were named.
+    fn with_same_flags(&self, mut command: NextCommand) -> NextCommand {
+        for (is_given, flag) in [
+            (self.dry_run, "--dry-run"),
+            (self.refuse_data_loss, "--refuse-data-loss"),
+            (self.update_consumers, "--update-consumers"),
+            (self.retire_exports, "--retire-exports"),
+        ] {
+            if is_given {
+                command = command.with_switch(flag);
+            }
+        }
+
+        let existing = self.existing.iter().map(|(resource, id)| format!("{resource}={id}"));
+        for (flag, values) in [
+            ("--allow-data-loss", self.allow_data_loss.clone()),
+            ("--moves", self.moves.clone()),
+            ("--adopt", existing.collect()),
+            ("--app-name", Vec::from_iter(self.app_name.clone())),
+            (
+                "--require-approval",
+                Vec::from_iter(self.require_approval.map(|level| show::plain(&json!(level)))),
+            ),
+            ("--wait-in-line", Vec::from_iter(self.wait_in_line.map(|seconds| seconds.to_string()))),
+        ] {
+            for value in values {
+                command = command.with_option(flag, &value);
+            }
+        }
+        command
     }
-    if has_consumers {
-        return error;
-    }
-    error.hint(format!(
-        "to roll back to another deploy, find its run with {}, and give it to `--to`",
-        NextCommand::history([])
-    ))
 }
 
 async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRollback> {

@@ -104,7 +104,7 @@ impl Deployed<'_> {
         };
         let Meaning { in_app: mut stacks, others } = self.meaning(&assembly, &words, Wildcards::OnlyPaths)?;
         if let Some(word) = others.iter().find(|word| !is_plain(word)) {
-            return Err(needs_no_app(stack_not_found(&assembly, word).into()));
+            return Err(Box::pin(self.not_in_app(&assembly, word)).await);
         }
         if stacks.is_empty() {
             // A stack that has only left its app is no guess. One that a preview has renamed looks the same, but for the new stack.
@@ -141,6 +141,23 @@ impl Deployed<'_> {
             }
         }
         Ok(Existing::Found { stacks, missing, on_record })
+    }
+
+    /// Returns the error for a construct path or a pattern that the app lacks. The stack may have left the app, and still be deployed.
+    async fn not_in_app(&self, assembly: &Assembly, word: &str) -> Error {
+        let error = Error::from(stack_not_found(assembly, word));
+        let name = word.replace('/', "-");
+        if !is_plain(&name) || self.client.find_stack(&name, self.config.only_region()).await.is_err() {
+            return needs_no_app(error);
+        }
+
+        let typed: Vec<String> =
+            std::env::args_os().skip(1).map(|typed| typed.to_string_lossy().into_owned()).collect();
+        let words = typed.iter().map(|typed| if typed == word { name.as_str() } else { typed.as_str() });
+        error.hint(format!(
+            "the stack `{name}` is still deployed; if you mean that one, run {}",
+            NextCommand::as_typed(words)
+        ))
     }
 
     /// Whether cdkd has each stack that the app has in this account.

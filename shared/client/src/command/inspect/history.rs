@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::account::connect;
 use crate::config::Config;
 use crate::deployed::Deployed;
-use crate::screen::terminal::{Terminal, date, table};
+use crate::screen::terminal::{Terminal, date};
 use crate::screen::{print, show};
 
 /// How many changes of an entry are named, and how many characters of a commit are shown.
@@ -51,7 +51,7 @@ impl History {
             let former = client.former_deploys(is_wanted, self.number).await?;
             if !former.is_empty() {
                 terminal.note("The stack is not deployed any more. These are its earlier deploys.");
-                terminal.print(&describe_former(&former, config.json));
+                print_former(&former, config, terminal);
                 return Ok(());
             }
 
@@ -71,21 +71,21 @@ impl History {
                 stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
             let deployed: Vec<DeployedResource> = found.into_iter().flatten().flatten().collect();
             let rows = items.iter().map(|item| row(item, &deployed, config.verbose));
-            terminal.print(&table(&[head].into_iter().chain(rows).collect::<Vec<_>>()));
+            terminal.print_table(&[head].into_iter().chain(rows).collect::<Vec<_>>());
         }
         Ok(())
     }
 }
 
-fn describe_former(deploys: &[FormerDeploy], is_json: bool) -> String {
-    if is_json {
+fn print_former(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) {
+    if config.json {
         let as_json = |FormerDeploy { stack, run, at, kind, app, claims, .. }: &FormerDeploy| {
             json!({
                 "stack": stack.stack, "region": stack.region, "time": at.as_secs(), "run": run, "action": kind,
                 "state": "removed", "app": app, "claims": claims, "changes": [], "moves": [],
             })
         };
-        return format!("{:#}", deploys.iter().map(as_json).collect::<Value>());
+        return terminal.print(&format!("{:#}", deploys.iter().map(as_json).collect::<Value>()));
     }
 
     let rows = deploys.iter().map(|FormerDeploy { stack, run, at, kind, claims, .. }| {
@@ -99,7 +99,7 @@ fn describe_former(deploys: &[FormerDeploy], is_json: bool) -> String {
             kind.to_string(),
         ]
     });
-    table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>())
+    terminal.print_table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>());
 }
 
 fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {
@@ -146,5 +146,5 @@ fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, most: usize) -> Stri
     let mut all: Vec<String> = moves.chain(steps).collect();
     let more = all.split_off(most.min(all.len())).len();
     all.extend((more > 0).then(|| format!("and {more} more")));
-    if all.is_empty() { "no resource".to_owned() } else { all.join(", ") }
+    if all.is_empty() { "no resource changes".to_owned() } else { all.join(", ") }
 }

@@ -63,7 +63,11 @@ impl Runs {
                 input: seen.input,
             });
         }
-        terminal.print(&show::runs(&rows, config.json));
+        if config.json {
+            terminal.print(&show::runs_as_json(&rows));
+        } else {
+            terminal.print_table(&show::runs(&rows));
+        }
         Ok(())
     }
 }
@@ -126,7 +130,7 @@ impl OfRun {
         if config.json {
             return Ok(());
         }
-        terminal.print(&format!("\n{}", terminal.for_results().error(&error)));
+        terminal.print_error(&error);
         Ok(())
     }
 

@@ -17,11 +17,12 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::account::connect;
+use crate::app::patterns::{is_exclusion, is_pattern};
 use crate::config::Config;
 use crate::deployed::{Deployed, StackFilter};
 use crate::inspect::readers::OutputReads;
 use crate::screen::follow::now;
-use crate::screen::terminal::{Color, Terminal, date, span, table};
+use crate::screen::terminal::{Color, Terminal, date, span};
 use crate::screen::{print, show};
 
 /// How many stacks or resources a line names.
@@ -52,6 +53,12 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     if stacks.is_empty() && details.lost.is_empty() && !filter.words().is_empty() {
         return Err(filter.nothing_found());
     }
+    for name in filter.words().iter().filter(|word| !is_pattern(word) && !is_exclusion(word)) {
+        let mut keys = stacks.iter().map(|stack| &stack.key).chain(&details.lost_roots);
+        if !keys.any(|key| key.stack.as_str() == name) {
+            terminal.warn(&format!("no deployed stack matches `{name}`"));
+        }
+    }
 
     if config.json {
         let unlisted =
@@ -67,7 +74,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
 
     if !stacks.is_empty() {
         let rows: Vec<_> = stacks.iter().map(|stack| details.table_row(stack, terminal)).collect();
-        terminal.print(&table(&rows));
+        terminal.print_table(&rows);
     } else if details.lost.is_empty() {
         terminal.note("no stack is deployed");
     }
@@ -75,7 +82,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     let of_records = details.describe_losses(terminal).into_iter();
     let of_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
     for remark in of_records.chain(of_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
-        terminal.print(&terminal.with_account_flags(&one_line(&remark)));
+        terminal.print_prose(&one_line(&remark));
     }
     Ok(())
 }
@@ -241,8 +248,12 @@ impl Details {
         cells.push(terminal.paint_result(color, show::status(state)));
 
         let mut notes = Vec::new();
-        if self.partial_deploy(key).is_some() {
-            notes.push(terminal.paint_result(Color::Yellow, "deploy incomplete"));
+        if let Some(deploy) = self.partial_deploy(key) {
+            let progress = if deploy.finished.contains(key) { "finished" } else { "not finished" };
+            notes.push(
+                terminal
+                    .paint_result(Color::Yellow, &format!("{progress} in run {}", show::short(&deploy.run))),
+            );
         }
         if let Some(&end) = self.endings.expiring.get(key) {
             let end = Timestamp::from_secs(end);
@@ -321,12 +332,12 @@ fn json_row_of_lost(LossReport { key, problem, .. }: &LossReport) -> Value {
 
 fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
     let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
-    let way_back = deploy.way_back.clone().map(|way| show::with_short_run(way).command());
+    let way_back = deploy.way_back.clone().map(|way| show::with_short_run(way).advice());
     format!(
-        "the run `{}`{} did not finish deploying {}: deploy again{}",
+        "the run `{}`{} did not finish deploying {}. To finish it, deploy again{}",
         show::short(&deploy.run),
         deploy.claims.as_suffix(),
         abridged(&unfinished, NAMED, ", "),
-        way_back.map(|command| format!(", or roll it back with {command}")).unwrap_or_default()
+        way_back.map(|advice| format!("; {advice}")).unwrap_or_default()
     )
 }

@@ -115,11 +115,13 @@ fn describe(
     }
 
     let back: Vec<String> = if restored.len() > LISTED && !terminal.is_verbose() {
-        vec![format!("  + {} resources return to the stack; `--verbose` lists them", restored.len())]
+        vec![format!("  + {} resources are tracked again; `--verbose` lists them", restored.len())]
     } else {
         restored
             .iter()
-            .map(|address: &ResourceAddress| format!("  + {address}  returns to the stack"))
+            .map(|address: &ResourceAddress| {
+                format!("  + {address}  is tracked again, and stays as it is in AWS")
+            })
             .collect()
     };
     let gone = forgotten

@@ -17,10 +17,8 @@ use serde_json::{Value, json};
 use crate::account::connect;
 use crate::config::Config;
 use crate::deploy::region_runs::NamedStacks;
-use crate::deploy::saved_plans;
 use crate::deployed::Deployed;
-use crate::migrate::adopt;
-use crate::migrate::adopt::{Confirmation, run_after_plan};
+use crate::migrate::adopt::{Confirmation, plan_and_run, run_confirmed};
 use crate::screen::terminal::{Terminal, table};
 use crate::screen::{print, show};
 
@@ -62,7 +60,7 @@ impl Scrub {
         let found = response.as_ref().map_or_else(|error| error.details.get("answer"), Some);
         if let Some(found) = found {
             match brief_scrub_report(&client, found, config).await? {
-                Some(text) => terminal.print(&terminal.with_account_flags(&text)),
+                Some(text) => terminal.print_prose(&text),
                 None => report(&client, Machine::Scrub, found, config, terminal).await?,
             }
         }
@@ -124,10 +122,10 @@ async fn report(
         Some(key) if !config.json => client.document(&key).await?,
         _ => None,
     };
-    terminal.print(&text.map_or_else(
-        || format!("{response:#}"),
-        |text| terminal.with_account_flags(&String::from_utf8_lossy(&text)),
-    ));
+    match text {
+        Some(text) => terminal.print_prose(&String::from_utf8_lossy(&text)),
+        None => terminal.print(&format!("{response:#}")),
+    }
     Ok(())
 }
 
@@ -231,33 +229,54 @@ impl Drift {
             stacks.entry(&key.region).or_default().push(key.stack.as_str());
         }
         let names: Vec<&str> = stacks.values().flatten().copied().collect();
-        let question = format!("Undo these changes in {}?", names.join(", "));
-        if names.is_empty() || !self.yes && !terminal.confirm(&question)? {
+        let question =
+            format!("Update these resources to match the deployed templates of {}?", names.join(", "));
+        // What an earlier check has recorded is not in the report, so a person is asked about the plan instead.
+        let asks_about_plan =
+            !self.yes && terminal.can_ask() && !checked.iter().any(CheckedStack::has_drifted);
+        if names.is_empty() || !self.yes && !asks_about_plan && !terminal.confirm(&question)? {
             return Ok(());
         }
+
+        let started_by = show::person(&client.caller).to_owned();
         for (region, stacks) in stacks {
+            let stacks: Vec<String> = stacks.into_iter().map(str::to_owned).collect();
+            let redeploy = StartDeploy {
+                redeploy: true,
+                stacks: stacks.clone(),
+                region: Some(region.to_string()),
+                started_by: started_by.clone(),
+                ..StartDeploy::default()
+            }
+            .into();
+            if asks_about_plan {
+                let confirmation =
+                    Confirmation { question: "Deploy this plan?", is_agreed: false, confirmed_drift: None };
+                Box::pin(plan_and_run(client, &redeploy, confirmation, config, terminal)).await?;
+                continue;
+            }
+
             let accept = StartDrift {
-                stacks: stacks.into_iter().map(str::to_owned).collect(),
+                stacks,
                 region: Some(region.to_string()),
                 accept: true,
                 fail: false,
-                started_by: show::person(&client.caller).to_owned(),
+                started_by: started_by.clone(),
             };
             terminal.status("recording the changes in the state");
             search(client, Machine::Drift, &json!(accept), config, terminal).await?;
-            let StartDrift { stacks, region, started_by, .. } = accept;
-            let redeploy =
-                StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() }.into();
-            let reverted = match adopt::run(client, &redeploy, config, terminal).await {
-                Err(error) if saved_plans::is_demanded_by(&error) => {
-                    let confirmation = Confirmation { question: "Deploy this plan?", is_agreed: self.yes };
-                    Box::pin(run_after_plan(client, &redeploy, confirmation, config, terminal)).await
-                }
-                ended => ended,
+
+            let confirmation = Confirmation {
+                question: "The plan has more changes than you have confirmed. Deploy it?",
+                is_agreed: self.yes,
+                // With `--json`, nobody has seen the report.
+                confirmed_drift: (!config.json).then_some(checked.as_slice()),
             };
-            reverted.inspect_err(|_| {
-                terminal.announce("the revert did not finish, but the drift is recorded in the state, so the next deploy reverts it");
-            })?;
+            Box::pin(run_confirmed(client, &redeploy, confirmation, config, terminal)).await.inspect_err(
+                |_| {
+                    terminal.announce("the revert did not finish, but the drift is recorded in the state, so the next deploy reverts it");
+                },
+            )?;
         }
         Ok(())
     }

@@ -7,6 +7,8 @@ use cdkd_core::NextCommand;
 use cdkd_core::assembly::input::StackValues;
 use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{self, SelectedStack};
+use cdkd_core::drift::consent;
+use cdkd_core::drift::report::CheckedStack;
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
@@ -64,7 +66,8 @@ impl Adopt {
                 "Adopt {}? No resource changes. Afterwards, deploy only with `cdkdctl`, and no longer with `cdk deploy`.",
                 stacks.stacks.join(", ")
             );
-            let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+            let confirmation =
+                Confirmation { question: &question, is_agreed: self.yes, confirmed_drift: None };
             match Box::pin(plan_and_run(&client, &input, confirmation, config, terminal)).await {
                 Ok(()) => {}
                 // A dry run lists the obstacles of all regions.
@@ -161,6 +164,8 @@ pub struct Confirmation<'q> {
     pub question: &'q str,
     /// Whether `--yes` has answered the question.
     pub is_agreed: bool,
+    /// The report whose changes a person has agreed to undo. A plan that does no more needs no second question.
+    pub confirmed_drift: Option<&'q [CheckedStack]>,
 }
 
 /// Shows what a run without an app would do, and starts it once somebody has agreed. A dry run fails if the real one
@@ -177,16 +182,31 @@ pub async fn plan_and_run(
         return Ok(());
     }
     if confirmation.is_agreed && !input.start.options.dry_run {
-        match run(client, input, config, terminal).await {
-            Err(error) if saved_plans::is_demanded_by(&error) => {}
-            ended => return ended,
-        }
+        return Box::pin(run_confirmed(client, input, confirmation, config, terminal)).await;
     }
     Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
 }
 
+/// Starts a run to which somebody has agreed. It makes a plan only if the installation requires a saved one.
+pub async fn run_confirmed(
+    client: &Client,
+    input: &DeployRequest,
+    confirmation: Confirmation<'_>,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<()> {
+    // The log of a pipeline needs the id at once, because its job may be killed.
+    let first_try = &if terminal.can_ask() { terminal.for_tentative_run() } else { terminal.clone() };
+    match run(client, input, config, first_try).await {
+        Err(error) if saved_plans::is_demanded_by(&error) => {
+            Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
+        }
+        ended => ended,
+    }
+}
+
 /// Prints the plan of a run without an app, and deploys it if it may be.
-pub async fn run_after_plan(
+async fn run_after_plan(
     client: &Client,
     input: &DeployRequest,
     confirmation: Confirmation<'_>,
@@ -212,7 +232,9 @@ pub async fn run_after_plan(
         if confirmation.is_agreed {
             return run(client, input, config, terminal).await;
         }
-        if !terminal.confirm(confirmation.question)? {
+        let is_confirmed =
+            confirmation.confirmed_drift.is_some_and(|report| consent::covers(report, planned.shown()));
+        if !is_confirmed && !terminal.confirm(confirmation.question)? {
             return Ok(());
         }
 
@@ -245,7 +267,7 @@ async fn dry_run(client: &Client, input: &DeployRequest, terminal: &Terminal) ->
 }
 
 /// Starts a deploy, and prints its result.
-pub async fn run(client: &Client, input: &DeployRequest, config: &Config, terminal: &Terminal) -> Result<()> {
+async fn run(client: &Client, input: &DeployRequest, config: &Config, terminal: &Terminal) -> Result<()> {
     let execution = client.start(Machine::Deploy, &json!(input)).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::result(&ended, config.json, terminal));

@@ -257,7 +257,7 @@ impl Release {
             ..StartDeploy::default()
         };
         let question = format!("Leave {} in AWS, no longer managed by cdkd?", self.resources.join(", "));
-        let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+        let confirmation = Confirmation { question: &question, is_agreed: self.yes, confirmed_drift: None };
         let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
         ran.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.

@@ -112,17 +112,28 @@ impl Ended {
         self.text_with(self.remarks(terminal), terminal)
     }
 
-    /// Does the same without the command that carries out the plan, because a question or a hint follows.
+    /// Does the same without the verdict and the command that carries out the plan, because a question or an error follows.
     pub fn plan_to_approve(&self, terminal: &Terminal) -> String {
         let mut notices = self.view.notices.clone();
         notices.retain(|notice| !saved_plans::is_notice(notice));
-        self.text_with(Remarks { plan_id: None, notices: &notices, ..self.remarks(terminal) }, terminal)
+        self.text_with(
+            Remarks { plan_id: None, refusals: 0, notices: &notices, ..self.remarks(terminal) },
+            terminal,
+        )
     }
 
     /// The text that the run has written serves if the documents of its plans could not be read.
     fn text_with(&self, remarks: Remarks<'_>, terminal: &Terminal) -> String {
         let of_run = if self.shown().is_empty() { self.plan.clone() } else { None };
-        of_run.unwrap_or_else(|| report_in(self.shown(), remarks, terminal.width()))
+        of_run.unwrap_or_else(|| {
+            let for_screen = |sentences: &[String]| match terminal.width() {
+                Some(_) => sentences.iter().map(|sentence| show::with_short_runs(sentence)).collect(),
+                None => sentences.to_vec(),
+            };
+            let notices = &for_screen(remarks.notices);
+            let warnings = &for_screen(remarks.warnings);
+            report_in(self.shown(), Remarks { notices, warnings, ..remarks }, terminal.width())
+        })
     }
 
     /// Whether the run was only a plan, or was refused for what its plan would do.
@@ -550,10 +561,15 @@ impl RunView {
                 step.awaits_service,
             )) {
                 let of_type = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-                let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation));
+                let usual = self.estimates.step(step.type_name.as_deref(), step.operation);
+                let takes = if usual > LONG {
+                    format!("about {}", span(usual))
+                } else {
+                    "longer than usual".to_owned()
+                };
                 let name = name_of(stack);
                 let resource = self.constructs.name(stack, &step.address);
-                let outlook = awaited(step, &self.run).unwrap_or_else(|| format!("takes about {takes}"));
+                let outlook = awaited(step, &self.run).unwrap_or_else(|| format!("takes {takes}"));
                 lines.push(format!("{name}  working on {resource}{of_type}, which {outlook}"));
             }
         }

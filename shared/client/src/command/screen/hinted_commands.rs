@@ -61,6 +61,7 @@ fn samples() -> Vec<NextCommand> {
         NextCommand::revert_drift(stacks),
         NextCommand::rollback(stacks),
         NextCommand::rollback_to(stacks, "4f2a91c7~1").updating_consumers(),
+        NextCommand::rollback(stacks).with_switch("--dry-run").with_option("--moves", "auto"),
         NextCommand::runs(),
         NextCommand::scrub(),
         NextCommand::state_info(),

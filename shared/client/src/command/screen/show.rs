@@ -12,7 +12,7 @@ use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::screen::follow::Ended;
-use crate::screen::terminal::{Color, Terminal, span, table};
+use crate::screen::terminal::{Color, Terminal, span};
 
 /// The JSON of a command that has needed no run.
 pub const NO_STACKS: &str = r#"{"stacks": []}"#;
@@ -158,6 +158,25 @@ pub fn short(run: &str) -> &str {
     if is_uuid { run.split('-').next().unwrap_or(run) } else { run }
 }
 
+/// Gives the runs that a text names their [short] names. Other ids, such as those of keys, stay whole.
+pub fn with_short_runs(text: &str) -> String {
+    const BEFORE_RUN: [&str; 6] = ["run `", "deploy `", "run is `", "--to ", " cancel ", " logs "];
+    const UUID_LENGTH: usize = 36;
+
+    let mut text = text.to_owned();
+    for before in BEFORE_RUN {
+        let starts: Vec<usize> =
+            text.rmatch_indices(before).map(|(position, _)| position + before.len()).collect();
+        for start in starts {
+            let range = start..start + UUID_LENGTH;
+            if let Some(name) = text.get(range.clone()).map(|run| short(run).to_owned()) {
+                text.replace_range(range, &name);
+            }
+        }
+    }
+    text
+}
+
 /// Names the run of a rollback as the screens do.
 pub fn with_short_run(way_back: WayBack) -> WayBack {
     match way_back {
@@ -179,17 +198,18 @@ pub struct RunRow {
     pub result: String,
 }
 
-/// Describes runs in a table, or as JSON.
-pub fn runs(rows: &[RunRow], as_json: bool) -> String {
-    if as_json {
-        let rows = rows.iter().map(|row| {
-            json!({
-                "name": row.name, "machine": row.machine, "started": row.started, "ended": row.ended,
-                "startedBy": row.input["startedBy"], "stacks": row.input["stacks"], "result": row.result,
-            })
-        });
-        return format!("{:#}", rows.collect::<Value>());
-    }
+pub fn runs_as_json(rows: &[RunRow]) -> String {
+    let rows = rows.iter().map(|row| {
+        json!({
+            "name": row.name, "machine": row.machine, "started": row.started, "ended": row.ended,
+            "startedBy": row.input["startedBy"], "stacks": row.input["stacks"], "result": row.result,
+        })
+    });
+    format!("{:#}", rows.collect::<Value>())
+}
+
+/// Returns the cells of a table of runs.
+pub fn runs(rows: &[RunRow]) -> Vec<Vec<String>> {
     let cells = |row: &RunRow| {
         let StartDeploy { stacks, plan_id, options, started_by, adopt, rollback_to, .. } = view(&row.input);
         let stacks = if stacks.len() > LISTED { vec![format!("{} stacks", stacks.len())] } else { stacks };
@@ -226,7 +246,7 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
             }),
         ]
     };
-    table(&rows.iter().map(cells).collect::<Vec<_>>())
+    rows.iter().map(cells).collect()
 }
 
 /// Returns what a table shows for the status that the JSON of a stack, a run or an asset has.
@@ -246,6 +266,7 @@ pub fn status(in_json: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::screen::terminal::table;
 
     #[test]
     fn a_result_is_told_in_a_few_lines() {
@@ -309,6 +330,17 @@ mod tests {
     }
 
     #[test]
+    fn only_the_ids_of_runs_are_shortened_in_a_text() {
+        let id = "6a1989ca-2712-430d-a15e-93524488c9a7";
+        assert_eq!(
+            with_short_runs(&format!(
+                "the run `{id}` made the key `{id}`; run `cdkdctl rollback --to {id}~1`"
+            )),
+            format!("the run `6a1989ca` made the key `{id}`; run `cdkdctl rollback --to 6a1989ca~1`")
+        );
+    }
+
+    #[test]
     fn a_run_is_one_line() {
         let row = RunRow {
             name: "nightly-17".to_owned(),
@@ -319,7 +351,7 @@ mod tests {
             result: "planned".to_owned(),
         };
         assert_eq!(
-            runs(&[row], false),
+            table(&runs(&[row])),
             "nightly-17  2026-11-30 20:25:52 UTC  ada  plan Web  planned  1 min 0 s\n"
         );
     }
@@ -340,7 +372,7 @@ mod tests {
                 input,
                 result,
             };
-            assert!(runs(&[row], false).contains(expected), "{expected}");
+            assert!(table(&runs(&[row])).contains(expected), "{expected}");
         }
     }
 
@@ -354,8 +386,8 @@ mod tests {
             input: json!({ "stacks": ["Web"], "retainAll": true }),
             result: "destroyed".to_owned(),
         }];
-        assert!(runs(&rows, false).contains("stop managing Web  no longer managed, kept in AWS"));
-        assert!(runs(&rows, true).contains(r#""result": "destroyed""#));
+        assert!(table(&runs(&rows)).contains("stop managing Web  no longer managed, kept in AWS"));
+        assert!(runs_as_json(&rows).contains(r#""result": "destroyed""#));
 
         let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
         let ended = Ended { retains_all: true, ..Ended::new(json!({ "stacks": [stack] }), None, None) };

@@ -117,11 +117,45 @@ impl OutputStyle {
         if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text }
     }
 
-    /// Breaks the lines of prose between words.
+    /// Makes prose fit a terminal: runs get their short names, and lines break between words.
     fn fit(self, prose: &str) -> String {
         let Some(width) = self.width else { return prose.to_owned() };
-        let options = between_words(width).subsequent_indent("  ");
-        prose.lines().map(|line| textwrap::fill(line, &options)).collect::<Vec<_>>().join("\n")
+
+        let mut lines = Vec::new();
+        for line in show::with_short_runs(prose).lines() {
+            let words = line.trim_start_matches(' ');
+            let indent = " ".repeat(line.len() - words.len());
+            let hanging = format!("{indent}  ");
+            lines.push(textwrap::fill(
+                words,
+                between_words(width).initial_indent(&indent).subsequent_indent(&hanging),
+            ));
+        }
+        lines.join("\n")
+    }
+
+    /// Aligns the columns that fit into a line. The other cells of a row follow below it.
+    fn fit_table(self, rows: &[Vec<String>]) -> String {
+        let Some(width) = self.width else { return table(rows) };
+        let aligned = |columns: usize| {
+            let starts: Vec<Vec<String>> =
+                rows.iter().map(|row| row.iter().take(columns).cloned().collect()).collect();
+            table(&starts)
+        };
+        let fits = |columns: &usize| aligned(*columns).lines().all(|line| line.chars().count() <= width);
+        let all = rows.iter().map(Vec::len).max().unwrap_or(0);
+        let columns = (1..=all).rev().find(fits).unwrap_or(1);
+
+        let mut text = String::new();
+        for (start, row) in aligned(columns).lines().zip(rows) {
+            text.extend([start, "\n"]);
+            let rest: Vec<&str> =
+                row.iter().skip(columns).map(String::as_str).filter(|cell| !cell.is_empty()).collect();
+            if !rest.is_empty() {
+                text.extend([self.fit(&format!("    {}", rest.join("  "))).as_str(), "\n"]);
+            }
+        }
+        text
     }
 }
 
@@ -323,6 +357,15 @@ impl Terminal {
         self.above(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
     }
 
+    /// Prints a result that is made of sentences.
+    pub fn print_prose(&self, prose: &str) {
+        self.print(&self.fit_result(prose));
+    }
+
+    pub fn print_table(&self, rows: &[Vec<String>]) {
+        self.print(&self.results.fit_table(rows));
+    }
+
     fn above(&self, print: impl FnOnce()) {
         match &self.live {
             Some(live) => live.suspend(print),
@@ -332,10 +375,15 @@ impl Terminal {
 
     pub fn show_error(&self, error: &Error) {
         self.clear();
-        print_to_standard_error(&self.error(error));
+        print_to_standard_error(&self.progress.render(&self.error(error)));
     }
 
-    pub fn error(&self, error: &Error) -> String {
+    /// Prints the error of a run as a result of the command.
+    pub fn print_error(&self, error: &Error) {
+        self.print(&format!("\n{}", self.for_results().error(error)));
+    }
+
+    fn error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
         lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
         let code = Code::ALL.iter().find(|code| code.name() == error.code);
@@ -349,12 +397,17 @@ impl Terminal {
 
         let has_page = code.is_some();
         let is_named = lines.iter().any(|line| line.contains("cdkdctl explain"));
-        if has_page && !self.has_named_explain.swap(true, Ordering::Relaxed) && !is_named {
+        // Whoever has said no knows why.
+        if has_page
+            && !error.is(Code::NotConfirmed)
+            && !self.has_named_explain.swap(true, Ordering::Relaxed)
+            && !is_named
+        {
             lines.push(self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))));
         }
         lines
             .iter()
-            .map(|line| self.progress.render(&self.progress.fit(&self.with_account_flags(line))))
+            .map(|line| self.progress.fit(&self.with_account_flags(line)))
             .collect::<Vec<_>>()
             .join("\n")
     }
@@ -365,7 +418,8 @@ impl Terminal {
             Error::with_code(Code::FileUnusable, format!("could not ask a question on the terminal: {error}"))
         };
         self.clear();
-        write!(io::stderr(), "{}", self.progress.render(question)).map_err(failed)?;
+        let question = self.progress.render(self.progress.fit(question).trim_end());
+        write!(io::stderr(), "{question} ").map_err(failed)?;
         io::stderr().flush().map_err(failed)?;
         let mut response = String::new();
         io::stdin().read_line(&mut response).map_err(failed)?;
@@ -463,6 +517,21 @@ mod tests {
         for (seconds, expected) in table {
             assert_eq!(span(Duration::from_secs(seconds)), expected);
         }
+    }
+
+    #[test]
+    fn a_table_that_is_too_wide_goes_on_below_each_row() {
+        let row = |cells: [&str; 4]| cells.map(str::to_owned).to_vec();
+        let rows =
+            [row(["a1", "Web", "deploy, current", "update Queue, update Topic"]), row(["b22", "Db", "", ""])];
+
+        let terminal = OutputStyle { has_colors: false, width: Some(24) };
+        assert_eq!(
+            terminal.fit_table(&rows),
+            "a1   Web\n    deploy, current\n      update Queue,\n      update Topic\nb22  Db\n"
+        );
+        assert_eq!(OutputStyle { width: Some(80), ..terminal }.fit_table(&rows), table(&rows));
+        assert_eq!(OutputStyle::default().fit_table(&rows), table(&rows));
     }
 
     #[test]

@@ -66,8 +66,8 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     } else {
         for finding in &findings {
             let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
-            let message = terminal.with_account_flags(&finding.message).replace('\n', "\n    ");
-            terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
+            let message = finding.message.replace('\n', "\n    ");
+            terminal.print_prose(&format!("{}  {message}", terminal.paint_result(color, word)));
         }
     }
     let problems = findings.iter().filter(|finding| !finding.is_healthy).count();

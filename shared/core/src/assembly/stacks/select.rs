@@ -460,6 +460,7 @@ pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
 pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
     let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
     let names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
+    let names = names.filter(|name| !only_shares_stage(pattern, name));
     let listed = list(&labels);
     let hint = match nearest(pattern, names) {
         Some(similar) => format!("did you mean `{similar}`? The assembly has {listed}"),
@@ -471,6 +472,14 @@ pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
         .hint(hint)
         .detail("stack", pattern)
         .detail("stacks", names)
+}
+
+/// Whether two names differ so much after their stages that one is no misspelling of the other.
+fn only_shares_stage(given: &str, name: &str) -> bool {
+    match (given.rsplit_once(['/', '-']), name.rsplit_once(['/', '-'])) {
+        (Some((_, given)), Some((_, name))) => nearest(given, [name]).is_none(),
+        _ => false,
+    }
 }
 
 fn list(labels: &[String]) -> String {

@@ -2,8 +2,11 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::permission::{self, Sentence};
-use crate::stack_plan::permission_changes::WidenedPermission;
+use super::permission::{self, ROUTINE, Sentence};
+use crate::stack_plan::permission_changes::{PermissionChange, WidenedPermission};
+
+/// A policy of a service role that this many roles get stands once, and not below each of them.
+const MANY_HOLDERS: usize = 3;
 
 /// A role, a principal or a security group, with all that it gains or is no longer denied.
 pub(super) struct Grantee {
@@ -16,38 +19,155 @@ pub(super) struct Grantee {
 }
 
 impl Grantee {
-    /// Returns a line for each predicate. Only the first one has the subject.
+    /// Returns a line for each predicate. Only the first one has the subject, and "may" is not repeated.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
+        let mut follows_may = false;
         for predicate in &self.predicates {
             let start = if lines.is_empty() { self.subject.as_str() } else { "and" };
-            lines.push(format!("{start} {predicate}"));
+            let allowed = predicate.strip_prefix(MAY);
+            let words = allowed.filter(|_| follows_may).unwrap_or(predicate);
+            lines.push(format!("{start} {words}"));
+            follows_may = allowed.is_some();
         }
         lines
     }
 }
 
+const MAY: &str = "may ";
+
+/// How the actions of a statement are written.
+#[derive(Clone, Copy)]
+pub(super) enum Actions {
+    /// Each one has its service, so that a log can be searched for it.
+    InFull,
+    /// The service stands once, as in `sqs:{SendMessage, GetQueueUrl}`.
+    ByService,
+}
+
 /// Returns the grantees of one stack, with the one that has the broadest permission first.
-pub(super) fn grantees(permissions: &[WidenedPermission]) -> Vec<Grantee> {
+pub(super) fn grantees(permissions: &[WidenedPermission], style: Actions) -> Vec<Grantee> {
     let mut permissions = Vec::from_iter(permissions);
     permissions.sort_by_key(|permission| permission::rank(permission));
+    let common_policies = take_common_policies(&mut permissions);
 
     let mut ranks = IndexMap::<String, u8>::new();
-    let mut objects_by_subject = IndexMap::<String, IndexMap<Predicate, IndexSet<String>>>::new();
+    let mut grants_by_subject = IndexMap::<String, Vec<Grant>>::new();
     for permission in permissions {
         let Sentence { subject, predicate } = permission::sentence(permission);
-        let (predicate, objects) = Predicate::split(predicate, permission::objects(permission));
-
         ranks.entry(subject.clone()).or_insert_with(|| permission::rank(permission));
-        objects_by_subject.entry(subject).or_default().entry(predicate).or_default().extend(objects);
+        Grant::new(permission, predicate).add_to(grants_by_subject.entry(subject).or_default());
     }
 
     let mut grantees = Vec::new();
-    for ((subject, merged), rank) in objects_by_subject.into_iter().zip(ranks.into_values()) {
+    for ((subject, grants), rank) in grants_by_subject.into_iter().zip(ranks.into_values()) {
+        let mut merged = IndexMap::<Predicate, IndexSet<String>>::new();
+        for grant in grants {
+            let (predicate, objects) = Predicate::split(grant.in_words(style), grant.objects);
+            merged.entry(predicate).or_default().extend(objects);
+        }
+
         let predicates = merged.iter().map(|(predicate, objects)| predicate.with(objects)).collect();
         grantees.push(Grantee { subject, predicates, rank });
     }
+    grantees.extend(common_policies);
     grantees
+}
+
+/// Takes out the policies that many roles get, such as that for the logs of each function. Returns one sentence for each.
+fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grantee> {
+    let routine_policy = |permission: &WidenedPermission| {
+        let is_routine =
+            permission.change == PermissionChange::Attach && permission::rank(permission) == ROUTINE;
+        is_routine.then(|| permission::objects(permission).concat())
+    };
+
+    let mut holders_by_policy = IndexMap::<String, IndexSet<&str>>::new();
+    for &permission in permissions.iter() {
+        if let Some(policy) = routine_policy(permission) {
+            holders_by_policy.entry(policy).or_default().insert(permission.name());
+        }
+    }
+    holders_by_policy.retain(|_, holders| holders.len() >= MANY_HOLDERS);
+    permissions.retain(|permission| {
+        routine_policy(permission).is_none_or(|policy| !holders_by_policy.contains_key(&policy))
+    });
+
+    let mut grantees = Vec::new();
+    for (policy, holders) in holders_by_policy {
+        grantees.push(Grantee {
+            subject: format!("+ {}", Vec::from_iter(holders).join(", ")),
+            predicates: vec![format!("get the policy {policy}")],
+            rank: ROUTINE,
+        });
+    }
+    grantees
+}
+
+/// One permission of a grantee, or several that differ only in their actions.
+struct Grant {
+    /// It is empty unless the permission allows a list of actions.
+    actions: IndexSet<String>,
+    /// The words after these actions, or else all words.
+    rest: String,
+    objects: Vec<String>,
+}
+
+impl Grant {
+    fn new(permission: &WidenedPermission, predicate: String) -> Self {
+        let objects = permission::objects(permission);
+        let actions = permission::allowed_actions(permission);
+        match predicate.strip_prefix(&format!("{MAY}{}", actions.join(", "))) {
+            Some(rest) if !actions.is_empty() => {
+                Self { actions: actions.into_iter().collect(), rest: rest.to_owned(), objects }
+            }
+            _ => Self { actions: IndexSet::new(), rest: predicate, objects },
+        }
+    }
+
+    fn add_to(self, grants: &mut Vec<Self>) {
+        let is_alike = |other: &&mut Self| {
+            !self.actions.is_empty() && !other.actions.is_empty() && other.rest == self.rest
+        };
+        match grants.iter_mut().find(is_alike) {
+            Some(alike) => alike.actions.extend(self.actions),
+            None => grants.push(self),
+        }
+    }
+
+    fn in_words(&self, style: Actions) -> String {
+        if self.actions.is_empty() {
+            return self.rest.clone();
+        }
+        let actions = match style {
+            Actions::InFull => self.actions.iter().cloned().collect(),
+            Actions::ByService => by_service(&self.actions),
+        };
+        format!("{MAY}{}{}", actions.join(", "), self.rest)
+    }
+}
+
+/// Joins the actions of each service. An action such as `s3:*` stays by itself, because braces would hide it.
+fn by_service(actions: &IndexSet<String>) -> Vec<String> {
+    let mut names_by_start = IndexMap::<&str, Vec<&str>>::new();
+    for action in actions {
+        match action.split_once(':') {
+            Some((service, name)) if name != "*" => names_by_start.entry(service).or_default().push(name),
+            _ => {
+                names_by_start.entry(action).or_default();
+            }
+        }
+    }
+
+    let mut joined = Vec::new();
+    for (start, names) in names_by_start {
+        joined.push(match names.as_slice() {
+            [] => start.to_owned(),
+            [name] => format!("{start}:{name}"),
+            _ => format!("{start}:{{{}}}", names.join(", ")),
+        });
+    }
+    joined
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -97,7 +217,7 @@ mod tests {
 
     fn lines(permissions: &[Value]) -> Vec<String> {
         let permissions: Vec<WidenedPermission> = from_json(&json!(permissions));
-        grantees(&permissions).iter().flat_map(Grantee::lines).collect()
+        grantees(&permissions, Actions::ByService).iter().flat_map(Grantee::lines).collect()
     }
 
     fn allow(who: &str, what: &Value) -> Value {
@@ -147,11 +267,48 @@ mod tests {
             lines(&permissions),
             [
                 r#"+ R may a:Get on A if {"Bool":{"x":"y"}}"#,
-                "and may a:Get on B",
-                "and may a:Get on B for S",
-                "and may a:Put on C",
-                "and may a:Put on everything but D",
-                "and may a:Put on everything but E",
+                "and a:Get on B",
+                "and a:Get on B for S",
+                "and a:Put on C",
+                "and a:Put on everything but D",
+                "and a:Put on everything but E",
+            ]
+        );
+    }
+
+    #[test]
+    fn the_actions_on_the_same_resources_are_one_list() {
+        let permissions = [
+            allow("R", &json!({ "Action": ["a:Get", "b:Get"], "Resource": "A" })),
+            allow("R", &json!({ "Action": ["a:Put", "a:Get"], "Resource": "A" })),
+            allow("R", &json!({ "Action": "a:Delete", "Resource": ["A", "B"] })),
+            allow("R", &json!({ "Action": ["a:List", "a:*", "a:Tag"], "Resource": "C" })),
+            allow("R", &json!({ "NotAction": "a:Drop", "Resource": "A" })),
+        ];
+        assert_eq!(
+            lines(&permissions),
+            [
+                "+ R may do everything but a:Drop on A",
+                "and a:{List, Tag}, a:* on C",
+                "and a:{Get, Put}, b:Get on A",
+                "and a:Delete on A, B",
+            ]
+        );
+    }
+
+    #[test]
+    fn only_a_routine_policy_of_many_roles_stands_apart_from_them() {
+        let logs = "arn:aws:iam::aws:policy/service-role/Logs";
+        let attach = |policy: &str| {
+            ["A", "B", "C"].map(|role| json!({ "id": role, "change": "attach", "what": policy }))
+        };
+        assert_eq!(
+            lines(&[attach(logs), attach("arn:p")].concat()),
+            [
+                "+ A gets the policy arn:p",
+                "+ B gets the policy arn:p",
+                "+ C gets the policy arn:p",
+                &format!("+ A, B, C get the policy {logs}"),
             ]
         );
     }

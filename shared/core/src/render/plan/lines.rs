@@ -39,6 +39,11 @@ impl Lines {
         Self { can_scroll: true, ..Self::new(Some(WIDTH)) }
     }
 
+    /// Whether lines are broken. Those of a log are not.
+    pub const fn has_width(&self) -> bool {
+        self.width.is_some()
+    }
+
     pub fn fits(&self, indent: usize, text: &str) -> bool {
         self.width.is_none_or(|width| indent + columns(text) <= width)
     }

@@ -9,6 +9,7 @@ use super::text::{Remarks, details, headline, permissions};
 use super::words::title;
 use crate::html::escaped;
 use crate::next_command::NextCommand;
+use crate::stack_plan::view::REFUSED;
 use crate::stack_plan::view::stack_view::StackView;
 use crate::text::{WIDTH, clipped, one_line, several};
 
@@ -52,8 +53,9 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
             ));
         }
     }
-    let notes: Vec<_> =
-        remarks.notices.iter().chain(remarks.run_warnings(plans)).map(|remark| one_line(remark)).collect();
+    // The refusals stand at the top.
+    let warnings = remarks.run_warnings(plans).filter(|warning| !warning.starts_with(REFUSED));
+    let notes: Vec<_> = remarks.notices.iter().chain(warnings).map(|remark| one_line(remark)).collect();
     if !notes.is_empty() {
         parts.push(folded(&several(notes.len(), "note"), &notes.join("\n")));
     }

@@ -5,13 +5,16 @@ mod groups;
 mod hotfixes;
 mod lines;
 mod markdown;
+mod new_stack;
 mod page;
 pub(crate) mod permission;
 mod readable;
 mod summary;
 mod text;
+mod without_moves;
 mod words;
 
 pub use markdown::{failure_as_markdown, markdown};
 pub use page::page;
 pub use text::{Remarks, report, report_in, security, security_in, text};
+pub use without_moves::without_moves;

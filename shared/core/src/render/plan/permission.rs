@@ -2,11 +2,14 @@
 
 use serde_json::Value;
 
-use crate::preview::Preview;
+use crate::preview::{Preview, has_unknown};
 use crate::stack_plan::permission_changes::{PermissionChange, StatementChange, WidenedPermission};
 use crate::value::Reason;
 
 const EVERYBODY: &str = "everybody";
+
+/// The [rank] of the permissions that almost every function has.
+pub(super) const ROUTINE: u8 = 3;
 
 /// A permission in words.
 pub(super) struct Sentence {
@@ -76,6 +79,15 @@ pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
     }
 }
 
+/// Returns the actions that a permission allows, if it lists them.
+pub(super) fn allowed_actions(permission: &WidenedPermission) -> Vec<String> {
+    if permission.change == PermissionChange::Allow {
+        texts(&permission.new_part()["Action"])
+    } else {
+        Vec::new()
+    }
+}
+
 /// Names the holders of a policy by their construct paths, if any of these is known.
 fn named(names: &[Value], paths: &[Value]) -> Vec<String> {
     let holders = if paths.is_empty() { names } else { paths };
@@ -132,10 +144,9 @@ pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
         | PermissionChange::Detach
         | PermissionChange::Unbind
         | PermissionChange::Grant => 1,
-        // Almost every function has these.
-        PermissionChange::Allow if content["Principal"].get("Service").is_some() => 3,
-        PermissionChange::Attach if text(content).contains("/service-role/") => 3,
-        PermissionChange::LetOut => 3,
+        PermissionChange::Allow if content["Principal"].get("Service").is_some() => ROUTINE,
+        PermissionChange::Attach if text(content).contains("/service-role/") => ROUTINE,
+        PermissionChange::LetOut => ROUTINE,
         _ => 2,
     }
 }
@@ -212,7 +223,8 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
         }
     }
     if parts.is_empty() {
-        return None;
+        let what = if has_unknown(after) { "gets the new id or ARN" } else { "only the order changes" };
+        return Some(format!("~ {}: {what}", whole_statement(after)));
     }
     let mut common = after.clone();
     common[field] = "…".into();
@@ -339,6 +351,17 @@ mod tests {
             &policy(json!(["a:A", "a:C"])),
         );
         assert_eq!(statements_in_words(&changes), ["~ Allow … on arn:q: adds a:C; removes a:B"]);
+    }
+
+    #[test]
+    fn a_statement_in_another_order_is_shown_once() {
+        let statement =
+            |resources: [&str; 2]| json!({ "Effect": "Allow", "Action": "a:A", "Resource": resources });
+        let changes: Vec<StatementChange> = from_json(&json!([
+            { "property": "Policy", "before": statement(["A", "B"]) },
+            { "property": "Policy", "after": statement(["B", "A"]) },
+        ]));
+        assert_eq!(statements_in_words(&changes), ["~ Allow a:A on B, A: only the order changes"]);
     }
 
     #[test]

@@ -16,11 +16,18 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
     let mut plans = plans.to_vec();
     for plan in &mut plans {
         show_dates(plan);
+        if plan.is_pruned() {
+            plan.settings.retain(|setting| setting.path != "Pruned");
+            plan.warnings.insert(0, "the stack is destroyed".to_owned());
+        }
         if verbose {
             continue;
         }
         show_constructs(plan);
         show_causes(plan);
+        for permission in &mut plan.permissions {
+            show_source(permission.gained.as_mut().unwrap_or(&mut permission.what));
+        }
         for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
             let leaves = resource.properties.iter().flat_map(within_documents);
             resource.properties = leaves.flat_map(|difference| by_items(&difference)).collect();
@@ -72,6 +79,28 @@ fn show_causes(plan: &mut StackView) {
                 cause.clone_from(path);
             }
         }
+    }
+}
+
+/// Writes the resource for which a service may act as a permission of Lambda has it, if that is the only condition of a statement.
+fn show_source(statement: &mut Value) {
+    fn only_entry(object: &Value) -> Option<(&String, &Value)> {
+        object.as_object().filter(|entries| entries.len() == 1)?.iter().next()
+    }
+
+    let Some((operator, keys)) = only_entry(&statement["Condition"]) else { return };
+    let Some((key, source)) = only_entry(keys) else { return };
+    let is_for_service = only_entry(&statement["Principal"]).is_some_and(|(kind, _)| kind == "Service");
+    let is_source =
+        ["ArnEquals", "ArnLike"].contains(&operator.as_str()) && key.eq_ignore_ascii_case("aws:SourceArn");
+    if !is_for_service || !is_source {
+        return;
+    }
+
+    let source = source.clone();
+    if let Some(fields) = statement.as_object_mut() {
+        fields.remove("Condition");
+        fields.insert("SourceArn".to_owned(), source);
     }
 }
 
@@ -164,6 +193,27 @@ mod tests {
         });
         for shown in in_all_forms(&plan, false) {
             assert!(shown.contains(date) && !shown.contains("yes"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn only_the_source_of_a_service_is_told_without_its_condition() {
+        let service = json!({ "Service": "sns.amazonaws.com" });
+        let mut statement =
+            json!({ "Principal": service, "Condition": { "ArnEquals": { "aws:SourceArn": "T" } } });
+        show_source(&mut statement);
+        assert_eq!(statement, json!({ "Principal": service, "SourceArn": "T" }));
+
+        for (principal, condition) in [
+            (json!("*"), json!({ "ArnEquals": { "aws:SourceArn": "T" } })),
+            (service.clone(), json!({ "ArnNotEquals": { "aws:SourceArn": "T" } })),
+            (service.clone(), json!({ "ArnLikeIfExists": { "aws:SourceArn": "T" } })),
+            (service, json!({ "ArnLike": { "aws:SourceArn": "T" }, "Bool": { "x": "y" } })),
+        ] {
+            let given = json!({ "Principal": principal, "Condition": condition });
+            let mut shown = given.clone();
+            show_source(&mut shown);
+            assert_eq!(shown, given);
         }
     }
 

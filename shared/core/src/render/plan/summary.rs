@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 use serde_json::Value;
 
-use super::grantees::{Grantee, grantees};
+use super::grantees::{Actions, Grantee, grantees};
 use super::hotfixes;
 use super::words::{comeback, risk};
 use crate::stack_plan::Operation;
@@ -15,6 +15,11 @@ use crate::stack_plan::view::values::text_of;
 pub(super) const ACCOUNT: &str = "account";
 /// The label of the row with the wider permissions.
 pub(super) const PERMISSIONS: &str = "permissions";
+
+/// The label of the row with the stacks that change.
+pub(super) const STACKS: &str = "stacks";
+/// The label of the row that counts the changes.
+pub(super) const TOTAL: &str = "total";
 
 /// How many grantees the summary has, the broadest first.
 pub(super) const GRANTEES: usize = 5;
@@ -56,7 +61,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     };
     let rows = [
         (ACCOUNT, false, joined(accounts)),
-        ("stacks", false, joined(stacks)),
+        (STACKS, false, joined(stacks)),
         ("may change", false, joined(checked.map(|plan| plan.stack.as_str()).collect())),
         ("data loss", true, plans.iter().flat_map(losses).collect()),
         (
@@ -76,7 +81,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         ("protection", true, plans.iter().flat_map(lost_protections).collect()),
         (PERMISSIONS, true, first(permissions_in_words(plans).into_iter(), GRANTEES)),
         ("moves", false, first(moves(plans).into_iter(), MOVES)),
-        ("total", false, vec![totals(plans)]),
+        (TOTAL, false, vec![totals(plans)]),
     ];
     let rows = rows.into_iter().filter(|(_, _, lines)| !lines.is_empty());
     rows.map(|(label, is_warning, lines)| Row { label, lines, is_warning }).collect()
@@ -84,7 +89,8 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
 
 /// Returns a sentence for each grantee of the run, the broadest first.
 pub(super) fn permissions_in_words(plans: &[StackView]) -> Vec<String> {
-    let mut all: Vec<Grantee> = plans.iter().flat_map(|plan| grantees(&plan.permissions)).collect();
+    let mut all: Vec<Grantee> =
+        plans.iter().flat_map(|plan| grantees(&plan.permissions, Actions::InFull)).collect();
     all.sort_by_key(|grantee| grantee.rank);
     all.iter().map(|grantee| grantee.lines().join("; ")).collect()
 }

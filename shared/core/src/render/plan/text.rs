@@ -3,13 +3,14 @@
 
 use serde_json::Value;
 
-use super::grantees::grantees;
+use super::grantees::{Actions, grantees};
 use super::groups::{Grouped, without_position};
 use super::hotfixes;
 use super::lines::{Lines, columns};
+use super::new_stack;
 use super::permission;
 use super::readable::readable;
-use super::summary::{ACCOUNT, PERMISSIONS, summary, totals};
+use super::summary::{ACCOUNT, PERMISSIONS, Row, STACKS, TOTAL, summary, totals};
 use super::words::{
     automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
     other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
@@ -18,6 +19,7 @@ use crate::address::ResourceAddress;
 use crate::next_command::NextCommand;
 use crate::preview::has_unknown;
 use crate::stack_plan::Operation;
+use crate::stack_plan::permission_changes::WidenedPermission;
 use crate::stack_plan::view::REFUSED;
 use crate::stack_plan::view::assets::{is_new_code, new_assets};
 use crate::stack_plan::view::differences::Difference;
@@ -118,14 +120,22 @@ pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
     let mut out = Lines::new(width);
     for plan in plans.iter().filter(|plan| !plan.permissions.is_empty()) {
         out.add(0, &format!("{} widens permissions:", title(plan, plans)));
-        for grantee in grantees(&plan.permissions) {
-            for (number, line) in grantee.lines().iter().enumerate() {
-                out.add(if number == 0 { 2 } else { 4 }, line);
-            }
-        }
-        out.text.push('\n');
+        add_grantees(&mut out, &plan.permissions);
     }
-    if out.text.is_empty() { "No permissions are widened.\n".to_owned() } else { out.text }
+    if out.text.is_empty() {
+        return "No permissions are widened.\n".to_owned();
+    }
+    out.end_paragraph();
+    out.text
+}
+
+pub(super) fn add_grantees(out: &mut Lines, permissions: &[WidenedPermission]) {
+    let style = if out.has_width() { Actions::ByService } else { Actions::InFull };
+    for grantee in grantees(permissions, style) {
+        for (number, line) in grantee.lines().iter().enumerate() {
+            out.add(if number == 0 { 2 } else { 4 }, line);
+        }
+    }
 }
 
 /// Writes the plans of a run, and the remarks and the summary below them.
@@ -157,20 +167,7 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
     let mut rows = summary(plans);
     rows.retain(|row| ![ACCOUNT, PERMISSIONS].contains(&row.label));
     if !rows.is_empty() {
-        out.end_paragraph();
-        out.text.push_str("Summary\n");
-        for row in &rows {
-            let mut label = row.label;
-            for line in &row.lines {
-                let start = format!(
-                    "{} {:13}",
-                    if row.is_warning { "  !" } else { "   " },
-                    std::mem::take(&mut label)
-                );
-                out.add_hanging(&start, start.len() + 2, line);
-            }
-        }
-        out.text.push('\n');
+        add_summary(&mut out, &rows);
     }
     if remarks.refusals > 0 {
         out.add(0, &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")));
@@ -181,6 +178,27 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
     }
     out.add(0, &headline(plans));
     out.text
+}
+
+/// Writes the summary as a table, or as one line if it has only the stacks and the total.
+fn add_summary(out: &mut Lines, rows: &[Row]) {
+    out.end_paragraph();
+    if let [stacks, total] = rows
+        && [stacks.label, total.label] == [STACKS, TOTAL]
+    {
+        return out.add(0, &format!("Summary of {}: {}", stacks.lines.concat(), total.lines.concat()));
+    }
+
+    out.text.push_str("Summary\n");
+    for row in rows {
+        let mut label = row.label;
+        for line in &row.lines {
+            let start =
+                format!("{} {:13}", if row.is_warning { "  !" } else { "   " }, std::mem::take(&mut label));
+            out.add_hanging(&start, start.len() + 2, line);
+        }
+    }
+    out.text.push('\n');
 }
 
 /// Says how many stacks change.
@@ -221,6 +239,22 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
     for moved in moves_in_words(plan) {
         out.add(2, &moved);
     }
+    if new_stack::is_new(plan) && !verbose {
+        new_stack::add_values(out, plan);
+    } else {
+        add_values(out, plan, verbose);
+    }
+    let assets = new_assets(plan);
+    if assets > 0 {
+        out.add(2, &format!("{} to publish, unless already published", several(assets, "asset")));
+    }
+    for warning in warnings(plan) {
+        out.add(2, &format!("! {warning}"));
+    }
+}
+
+/// Writes the settings, outputs and exports that change.
+fn add_values(out: &mut Lines, plan: &StackView, verbose: bool) {
     section(out, "settings", plan.settings.iter(), |out, setting| {
         value(out, 4, ValueLine::from_difference(setting));
     });
@@ -234,13 +268,6 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
         Some(words) if !verbose => out.add(4, &words),
         _ => export(out, entry, plan),
     });
-    let assets = new_assets(plan);
-    if assets > 0 {
-        out.add(2, &format!("{} to publish, unless already published", several(assets, "asset")));
-    }
-    for warning in warnings(plan) {
-        out.add(2, &format!("! {warning}"));
-    }
 }
 
 /// Writes an output. A new one takes one line as long as its value is not known.
@@ -304,7 +331,7 @@ fn export(out: &mut Lines, export: &ExportView, plan: &StackView) {
     }
 }
 
-fn one(out: &mut Lines, resource: &ResourceView, plan: &StackView, indent: usize, verbose: bool) {
+pub(super) fn one(out: &mut Lines, resource: &ResourceView, plan: &StackView, indent: usize, verbose: bool) {
     let operation = resource.operation.get().copied();
     let id = &resource.id;
     let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());

@@ -1,6 +1,6 @@
 //! The phrases that text, Markdown and the page have in common.
 
-use indexmap::IndexSet;
+use indexmap::{IndexMap, IndexSet};
 
 use crate::preview::{has_unknown, unknowns};
 use crate::resource_types::holds_data;
@@ -12,6 +12,9 @@ use crate::stack_plan::view::values::text_of;
 use crate::template::DeletionPolicy;
 use crate::template::analysis::account_readers::READ_BY_OTHERS;
 use crate::text::listed;
+
+/// How many resources that leave for one other stack are named.
+const LISTED_DEPARTURES: usize = 3;
 
 /// Returns the warning for a resource that may be replaced, or whose data the app loses.
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
@@ -131,10 +134,18 @@ pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
 /// Describes the moves of a plan: those that a deploy makes, and those that it does not.
 pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
     let places = |all: &[MoveEnd]| all.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
-    let made = plan
-        .moves
-        .iter()
-        .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name));
+
+    // The plan of the other stack lists each resource that it gets.
+    let mut departures = IndexMap::<&str, usize>::new();
+    for moved in plan.moves.iter().filter(|moved| moved.to.stack != plan.stack) {
+        *departures.entry(moved.to.stack.as_str()).or_default() += 1;
+    }
+    departures.retain(|_, count| *count > LISTED_DEPARTURES);
+
+    let single = plan.moves.iter().filter(|moved| !departures.contains_key(moved.to.stack.as_str()));
+    let made = single
+        .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name))
+        .chain(departures.iter().map(|(stack, count)| format!("> {count} resources move to {stack}")));
     let offered = plan.offered_moves.iter().map(|offer| {
         format!(
             "! ! {} is equal to {}: `--moves auto` keeps the resource",
@@ -203,6 +214,20 @@ pub(super) fn repeats_export(output: &OutputView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_moves_to_another_stack_are_listed_only_there() {
+        let moved = |id: &str| serde_json::json!({ "from": { "stack": "Api", "logicalId": id }, "to": { "stack": "Backend", "logicalId": id } });
+        let moves = ["A", "B", "C", "D"].map(moved);
+        let lines = |stack: &str| {
+            moves_in_words(&crate::stack_plan::view::from_json(
+                &serde_json::json!({ "stack": stack, "moves": moves }),
+            ))
+        };
+
+        assert_eq!(lines("Api"), ["> 4 resources move to Backend"]);
+        assert_eq!(lines("Backend").len(), 4);
+    }
 
     #[test]
     fn an_update_that_may_replace_names_the_property_that_decides() {

@@ -16,7 +16,6 @@ use crate::input::execution::{DeployRequest, PLAN_ID_LENGTH, StartDeploy, is_pla
 use crate::input::forms;
 use crate::input::options::{Approval, OnDataLoss, Options};
 use crate::name::RecordKey;
-use crate::next_command::NextCommand;
 use crate::references::export_state::lock_of;
 use crate::references::resolve::FoundValue;
 use crate::run::id_in_run;
@@ -129,9 +128,9 @@ impl SavedPlan {
         let Some(body) = body.filter(|body| id_of(body) == id) else {
             let message = format!("there is no saved plan `{id}` in this account and region");
             return Err(Error::new(Code::PlanNotFound, message)
-                .hint(format!("plans are kept for 14 days; {}", make_new_plan())));
+                .hint(format!("plans are kept for 14 days; {MAKE_NEW_PLAN}")));
         };
-        format::read(body).map_err(|why| why.into_error(&format!("the plan `{id}`"), &make_new_plan()))
+        format::read(body).map_err(|why| why.into_error(&format!("the plan `{id}`"), MAKE_NEW_PLAN))
     }
 
     /// Completes the input of a deploy that names this plan. Whoever names a plan has approved it.
@@ -161,12 +160,11 @@ pub(crate) fn id_of(body: &[u8]) -> String {
 
 pub(crate) fn outdated(why: &str) -> Error {
     Error::new(Code::PlanOutdated, format!("the plan is out of date: {why}"))
-        .hint(format!("{}, review it, and deploy it", make_new_plan()))
+        .hint(format!("{MAKE_NEW_PLAN}, review it, and deploy it"))
 }
 
-fn make_new_plan() -> String {
-    format!("make a new plan with {}", NextCommand::plan())
-}
+/// A saved plan knows neither the folder of its app nor its context, and a command without them would plan something else.
+const MAKE_NEW_PLAN: &str = "make a new plan by repeating the command or the job that made this one";
 
 /// Notes in a `PlanOutdated` that another run has changed a stack.
 pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {

@@ -154,6 +154,20 @@ fn p33_ambiguity_is_never_guessed() {
 }
 
 #[test]
+fn a_mapping_file_that_stays_is_silent_while_no_resource_leaves() {
+    let resources = json!({"Stays": queue(2)});
+    let mut stacks = [stack("Api", &resources, &resources)];
+    for entries in [
+        json!({"Api.Earlier": "Api.Stays"}),
+        json!({"Api.Stays": "Api.Away", "Api.Away": "Api.Stays"}),
+        json!({"Api.Earlier": "Api.Removed"}),
+        json!({"Web.A": "Web.B"}),
+    ] {
+        assert_eq!(outcome(&mut stacks, json!({"resources": entries})), "", "{entries}");
+    }
+}
+
+#[test]
 fn p33_a_listed_move_is_made_or_shown_or_refused() {
     let topic = json!({"Type": "AWS::SNS::Topic"});
     let deployed = json!({"Old1A2B3C4D": queue(1), "Stays": queue(2), "Also": queue(3)});
@@ -161,17 +175,10 @@ fn p33_a_listed_move_is_made_or_shown_or_refused() {
     let mut stacks = [stack("Api", &deployed, &wanted)];
     for (resources, expected) in [
         (json!({"Api.Old1A2B3C4D": "Api.New"}), "Api.Old1A2B3C4D Api.New"),
+        (json!({"Api.Old1A2B3C4D": "Api.Between", "Api.Between": "Api.New"}), "Api.Old1A2B3C4D Api.New"),
         (
-            json!({"Api.Old1A2B3C4D": "Api.Between", "Api.Between": "Api.New"}),
-            "Api.Old1A2B3C4D Api.New; these moves in the mapping file are done",
-        ),
-        (
-            json!({"Api.Earlier": "Api.Stays"}),
-            "these moves in the mapping file are done already, and are skipped: `Api.Earlier` to `Api.Stays`",
-        ),
-        (
-            json!({"Api.Stays": "Api.Away", "Api.Away": "Api.Stays"}),
-            "these moves in the mapping file are done already",
+            json!({"Api.Also": "Api.Stays"}),
+            "these moves in the mapping file are done already, and are skipped: `Api.Also` to `Api.Stays`",
         ),
         (
             json!({"Api.Earlier": "Api.Topic"}),

@@ -1,5 +1,5 @@
-//! Accounts for the entries of mapping files that the run does not make. Each is reported, or refuses the deploy. So a file may stay
-//! in a pipeline, and a mistake in it deletes nothing.
+//! Accounts for the entries of mapping files that the run does not make. Each refuses the deploy, or is reported if it may matter.
+//! So a file may stay in a pipeline without a warning in every run, and a mistake in it deletes nothing.
 
 use std::collections::BTreeMap;
 
@@ -129,6 +129,15 @@ impl Mover {
             listed.entry((&first.key, Reason::OtherStacks)).or_default().push(entry);
         }
         for ((key, reason), entries) in listed {
+            let may_matter = match reason {
+                Reason::Done => !unmade.doubtful.is_empty(),
+                Reason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
+                Reason::OutdatedSnapshot => true,
+                Reason::OtherStacks => self.loses_resources(),
+            };
+            if !may_matter {
+                continue;
+            }
             let note = format!("{}: {}", reason.in_words(), abridged(&entries, NAMED, ", "));
             unmade.notes.entry(key.clone()).or_default().push(note);
         }
@@ -143,6 +152,14 @@ impl Mover {
             unmade.notes.entry(first.key.clone()).or_default().push(note);
         }
         Ok(unmade)
+    }
+
+    /// Whether a resource leaves its stack without a move, which a mistaken entry may have been meant to prevent.
+    fn loses_resources(&self) -> bool {
+        self.stacks
+            .iter()
+            .flat_map(MovingStack::leavers)
+            .any(|(_, state)| snapshot(state.type_name()).is_none())
     }
 
     /// Whether a resource is on record at a place, or any resource in a stack.

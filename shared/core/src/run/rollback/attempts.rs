@@ -4,15 +4,16 @@
 use std::collections::BTreeSet;
 
 use super::target::{NamedStacks, ReadRun};
-use super::way_back::WayBack;
+use super::way_back::{WayBack, imported_ids};
 use crate::error::Error;
+use crate::input::options::OnDataLoss;
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
-use crate::text::format_time;
+use crate::text::{format_time, listed};
 
 /// Reads what the listing of the [`Log`] does not tell.
 pub trait LogReader {
@@ -194,45 +195,99 @@ impl<'l> Attempts<'l> {
         (merged_run, merged)
     }
 
-    /// If each attempt has rolled itself back, returns a notice that names the release which is live, and how to roll that back.
+    /// If each attempt has rolled itself back in the named stacks, returns a notice that says what is live, and how to roll that back. Its
+    /// command has all stacks of a deploy, because some of them alone would be left in a state that nobody has deployed.
     ///
     /// # Errors
     /// Returns the errors of the reader.
     pub async fn notice_of_live_release<R: LogReader>(
         &self,
         named: &NamedStacks,
+        on_data_loss: OnDataLoss,
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<String>, R::Error> {
+        let mut still_changed = BTreeSet::new();
         for (run, _) in self.all() {
-            for (stack, key, _) in entries_of(run, log).into_iter().filter(|(stack, ..)| named.have(stack)) {
+            for (stack, key, _) in entries_of(run, log) {
                 if log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_rolled_back {
-                    return Ok(None);
+                    if named.have(stack) {
+                        return Ok(None);
+                    }
+                    still_changed.insert(stack.stack.to_string());
                 }
             }
         }
 
+        let failed = self.last.0;
         let stacks: BTreeSet<RecordKey> =
             self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.have(key)).collect();
+        if !still_changed.is_empty() {
+            let names: Vec<String> = stacks.iter().map(|key| key.stack.to_string()).collect();
+            return Ok(Some(format!(
+                "there is nothing to undo in {}, but the changes of the failed deploy `{}` are still live in {}{}",
+                listed(&names),
+                failed.name,
+                listed(&Vec::from_iter(still_changed)),
+                self.advice_to_roll_back(failed, on_data_loss, log, reader).await?
+            )));
+        }
+
         let mut earlier =
             log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
         let Some(live) = earlier.find(|run| !run.changed.is_disjoint(&stacks)).filter(|run| run.is_deploy())
         else {
             return Ok(None);
         };
-
-        let advice = WayBack::from_run(live, named, log, reader).await?.map(|way| match way {
-            WayBack::Rollback { .. } => format!("; to roll that back, run {}", way.command()),
-            WayBack::Destroy { .. } => format!("; {}", way.advice()),
-        });
         Ok(Some(format!(
             "the deploy `{}` was already rolled back, so the deploy `{}` of {}{} is live{}",
-            self.last.0.name,
+            failed.name,
             live.name,
             format_time(live.at),
             reader.read_summary(live).await?.claims.as_suffix(),
-            advice.unwrap_or_default()
+            self.advice_to_roll_back(live, on_data_loss, log, reader).await?
         )))
+    }
+
+    /// Returns the clause with the command that rolls back a run in all stacks that no other run than these attempts has changed since.
+    async fn advice_to_roll_back<R: LogReader>(
+        &self,
+        run: &LoggedRun,
+        on_data_loss: OnDataLoss,
+        log: &'l Log,
+        reader: &R,
+    ) -> Result<String, R::Error> {
+        let mut changed_since = BTreeSet::new();
+        for later in log.runs.iter().filter(|later| later.at > run.at && later.kind != RunKind::Redeploy) {
+            if self.all().all(|(attempt, _)| *attempt != later) {
+                changed_since.extend(&later.changed);
+            }
+        }
+
+        Ok(match WayBack::from_run(run, &NamedStacks::default(), log, reader).await? {
+            Some(WayBack::Rollback { mut stacks, before }) => {
+                stacks.retain(|key| !changed_since.contains(key));
+                if stacks.is_empty() {
+                    return Ok(String::new());
+                }
+
+                let summary = reader.read_summary(run).await?;
+                let is_new = |key: &&RecordKey| summary.stack(key).is_some_and(|stack| stack.is_new);
+                let new: Vec<&str> = stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
+                let destroys =
+                    if new.is_empty() { String::new() } else { format!(", which destroys {}", listed(&new)) };
+
+                let mut command = super::before_run(&stacks, &before);
+                if on_data_loss == OnDataLoss::Refuse {
+                    command = command.with_switch("--refuse-data-loss");
+                }
+                format!("; to roll that back{destroys}, run {command}")
+            }
+            Some(way) if way.stacks().iter().all(|key| !changed_since.contains(key)) => {
+                format!("; {}", way.advice())
+            }
+            _ => String::new(),
+        })
     }
 
     /// Returns a line for each attempt, with its time, its person and its commit.
@@ -247,6 +302,24 @@ impl<'l> Attempts<'l> {
             )
         };
         self.all().enumerate().map(notice).collect()
+    }
+
+    /// Returns the logical ids of the resources that existed before the attempts, and that these have imported for good.
+    ///
+    /// # Errors
+    /// Returns the errors of the reader.
+    pub(super) async fn imported<R: LogReader>(
+        &self,
+        log: &Log,
+        reader: &R,
+    ) -> Result<BTreeSet<String>, R::Error> {
+        let mut ids = BTreeSet::new();
+        for (run, _) in self.all() {
+            for (stack, key, _) in entries_of(run, log) {
+                ids.extend(imported_ids(&reader.read_entry(stack, key).await?));
+            }
+        }
+        Ok(ids)
     }
 
     /// Returns the first of the earlier attempts that has changed a deployed stack, and has not rolled that back itself.

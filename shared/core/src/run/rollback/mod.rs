@@ -24,10 +24,12 @@ use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
+use crate::resource_types::holds_data;
 use crate::revision::Revision;
 use crate::revision::history::{EntryKey, History};
 use crate::revision::log::{BEFORE, RollbackPoint};
 use crate::run::documents::history::StoredEntry;
+use crate::stack_plan::Operation;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::Record;
 
@@ -52,6 +54,20 @@ pub struct Returning {
     pub revision: Option<Revision>,
     /// The history entries of the runs to roll back, the oldest first.
     pub rolled_back: Vec<(EntryKey, StoredEntry)>,
+}
+
+/// Returns a notice if one of the runs to roll back has deleted a resource with data.
+pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r Returning>) -> Option<String> {
+    let entries =
+        stacks.into_iter().flat_map(|stack| &stack.rolled_back).filter(|(_, stored)| !stored.is_rolled_back);
+    let has_lost_data = entries.flat_map(|(_, stored)| &stored.entry.changes).any(|change| {
+        matches!(change.operation, Operation::Delete | Operation::Replace)
+            && change.retained.is_none()
+            && holds_data(&change.type_name)
+    });
+    has_lost_data.then(|| {
+        "resources that later deploys have deleted are recreated, but their data is not restored".to_owned()
+    })
 }
 
 /// Returns a notice if a revision looks up SSM parameters, because a rollback does not reverse what their new values have changed.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::target::{NamedStacks, SEARCHED};
+use super::way_back::{destroy_except, imported_ids};
 use super::{Returning, refusal};
 use crate::address::ResourceAddress;
 use crate::assembly::stacks::glob::glob_matches;
@@ -354,11 +355,23 @@ impl<'a> RollbackScope<'a> {
             self.run.name
         );
         let existing = stacks.iter().filter(|(_, stack)| !stack.record.is_new()).map(|(key, _)| key);
-        Err(refusal(message).hint(format!("to remove them, run {}", NextCommand::destroy(existing))))
+        let entries = stacks.values().flat_map(|stack| &stack.rolled_back);
+        let imported = entries.flat_map(|(_, stored)| imported_ids(stored)).collect();
+        Err(refusal(message).hint(format!("to remove them, run {}", destroy_except(existing, &imported))))
     }
 }
 
 pub fn cannot_go_back(key: &RecordKey, first: &EntryKey, why: &str) -> Error {
     refusal(format!("{key} cannot be rolled back to before the deploy `{}`: {why}", first.run))
         .hint("check out the earlier version of the app and deploy it, or name only the other stacks")
+}
+
+/// Returns the error for a revision that was deleted. `kept` is the last earlier entry whose revision still exists.
+pub fn revision_is_gone(key: &RecordKey, first: &EntryKey, kept: Option<&EntryKey>) -> Error {
+    let why = "its templates from that time are no longer kept; a scrub deletes those that have a secret in plain text";
+    let error = cannot_go_back(key, first, why);
+    let Some(kept) = kept else { return error };
+
+    let command = super::before_run([key], &kept.run);
+    error.hint(format!("to roll back further, to the newest version that is kept, run {command}"))
 }

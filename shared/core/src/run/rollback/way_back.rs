@@ -7,9 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::attempts::{Attempts, LogReader};
 use super::target::NamedStacks;
+use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::revision::log::{Log, LoggedRun};
+use crate::run::documents::history::StoredEntry;
+use crate::state::Record;
+use crate::text::listed;
 
 /// How a deploy is rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +22,15 @@ pub enum WayBack {
     /// The stacks go back to how they were before the run `before`, which is the first attempt of the deploy.
     Rollback { stacks: BTreeSet<RecordKey>, before: String },
     /// The deploy has created all of its stacks, so there is nothing to go back to.
-    Destroy { stacks: BTreeSet<RecordKey> },
+    Destroy {
+        stacks: BTreeSet<RecordKey>,
+        /// The logical ids of the resources that are older than the deploy, and so have to stay.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        imported: BTreeSet<String>,
+        /// The names of the stacks with termination protection.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        protected: Vec<String>,
+    },
 }
 
 impl WayBack {
@@ -54,13 +66,18 @@ impl WayBack {
         let is_first_deploy = summary.stacks.iter().all(|stack| stack.is_new && named.have(&stack.key()));
         if is_first_deploy {
             let mut stacks = BTreeSet::new();
+            let mut protected = Vec::new();
             for key in summary.keys() {
                 // A destroy refuses a stack that was not started, or whose rollback has removed it.
-                if reader.read_record(&key).await?.is_some() {
-                    stacks.insert(key);
+                let Some(body) = reader.read_record(&key).await? else { continue };
+                let deploy = Record::parse(&body, &key).ok().and_then(|record| record.deploy());
+                if deploy.is_some_and(|deploy| deploy.termination_protection) {
+                    protected.push(key.stack.to_string());
                 }
+                stacks.insert(key);
             }
-            return Ok((!stacks.is_empty()).then_some(Self::Destroy { stacks }));
+            let imported = attempts.imported(log, reader).await?;
+            return Ok((!stacks.is_empty()).then_some(Self::Destroy { stacks, imported, protected }));
         }
 
         let mut stacks = BTreeSet::new();
@@ -75,8 +92,13 @@ impl WayBack {
     pub fn command(&self) -> NextCommand {
         match self {
             Self::Rollback { stacks, before } => super::before_run(stacks, before),
-            Self::Destroy { stacks } => NextCommand::destroy(stacks),
+            Self::Destroy { stacks, imported, .. } => destroy_except(stacks, imported),
         }
+    }
+
+    pub(super) const fn stacks(&self) -> &BTreeSet<RecordKey> {
+        let (Self::Rollback { stacks, .. } | Self::Destroy { stacks, .. }) = self;
+        stacks
     }
 
     /// Returns the command with what it does, as a clause of a hint.
@@ -84,9 +106,38 @@ impl WayBack {
         let command = self.command();
         match self {
             Self::Rollback { .. } => format!("to return to the last complete deploy, run {command}"),
-            Self::Destroy { .. } => {
+            Self::Destroy { protected, .. } if protected.is_empty() => {
                 format!("this was the first deploy of these stacks; to remove them, run {command}")
             }
+            Self::Destroy { protected, .. } => format!(
+                "this was the first deploy of these stacks; to remove them, deploy {} with `terminationProtection: false`, and run {command}",
+                listed(protected)
+            ),
         }
     }
+}
+
+/// Returns the logical ids of the existing resources that a run has added to a stack, unless it has rolled that back.
+pub(super) fn imported_ids(stored: &StoredEntry) -> Vec<String> {
+    if stored.is_rolled_back {
+        return Vec::new();
+    }
+    stored
+        .entry
+        .imported
+        .iter()
+        .map(|address| ResourceAddress::borrowed(address).logical_id().into())
+        .collect()
+}
+
+/// Returns the command that destroys stacks, and leaves their imported resources in AWS.
+pub(super) fn destroy_except<'k>(
+    stacks: impl IntoIterator<Item = &'k RecordKey>,
+    imported: &BTreeSet<String>,
+) -> NextCommand {
+    let mut command = NextCommand::destroy(stacks);
+    for id in imported {
+        command = command.retaining(id);
+    }
+    command
 }

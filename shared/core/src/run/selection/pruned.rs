@@ -35,7 +35,7 @@ impl RunStacks {
             pruning.keep_for_moves(&self.selection, &deployed.references);
         }
 
-        let mut notices = Vec::new();
+        let mut notices = pruning.notices_of_unowned(&deployed.references);
         let mut pruned = Vec::new();
         let mut renamed = Vec::new();
         for key in pruning.candidates(&deployed.references) {

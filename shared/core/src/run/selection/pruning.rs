@@ -86,6 +86,35 @@ impl<'p> Pruning<'p> {
         keys.filter(|key| !present.contains(&key.stack) && !self.move_sources.contains(*key)).collect()
     }
 
+    /// Returns a notice for each stack that is named like one of the run's stages, and that no app has. If it has left the app before
+    /// that got its name, nobody would learn why it is not pruned.
+    pub fn notices_of_unowned(&self, records: &[Extract<'_>]) -> Vec<String> {
+        if !self.is_asked_for {
+            return Vec::new();
+        }
+        let stages = self.deployed.iter().filter(|(_, stage)| !stage.is_empty());
+        let prefixes: BTreeSet<String> =
+            stages.map(|(_, stage)| format!("{}-", stage.replace('/', "-"))).collect();
+
+        let mut notices = Vec::new();
+        for (key, record) in records {
+            let is_unowned =
+                record.is_ok_and(|extract| extract.app.is_none()) && key.stack.root() == key.stack;
+            let is_in_app =
+                self.app.iter().any(|own| own.stack == key.stack) || self.move_sources.contains(*key);
+            if is_unowned
+                && !is_in_app
+                && prefixes.iter().any(|prefix| key.stack.as_str().starts_with(prefix))
+            {
+                notices.push(format!(
+                    "{key} is not pruned, because it was deployed without an app name; if it has left this app, run {}",
+                    NextCommand::destroy([*key])
+                ));
+            }
+        }
+        notices
+    }
+
     /// Decides about a candidate, unless it belongs to another app by now.
     pub fn decide(&self, key: &RecordKey, record: &Record) -> Option<Decision> {
         let app = record.deploy()?.app.filter(|app| app.name == self.name)?;
@@ -177,6 +206,27 @@ mod tests {
         let stored = stacks.map(|(key, app)| (key, RecordReferences::from_record(&record(app, "Dev"))));
         let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
         with_pruning(true, |pruning| assert_eq!(pruning.candidates(&records), [&key("Old")]));
+    }
+
+    #[test]
+    fn a_stack_of_the_stage_without_an_app_is_named_and_not_pruned() {
+        let unowned = RecordReferences::from_record(&Record::new(&key("Any")));
+        let owned = RecordReferences::from_record(&record("other", "Dev"));
+        let keys = ["Dev-Reports", "Dev-Api", "Prod-Reports", "Billing", "Dev-Foreign"].map(key);
+        let records: Vec<Extract<'_>> = keys
+            .iter()
+            .map(|key| (key, Ok(if key.stack.as_str() == "Dev-Foreign" { &owned } else { &unowned })))
+            .collect();
+
+        with_pruning(true, |pruning| {
+            let notices = pruning.notices_of_unowned(&records);
+            assert!(
+                notices.len() == 1 && notices[0].contains("`cdkdctl destroy Dev-Reports "),
+                "{notices:?}"
+            );
+            assert!(pruning.candidates(&records).is_empty());
+        });
+        with_pruning(false, |pruning| assert!(pruning.notices_of_unowned(&records).is_empty()));
     }
 
     #[test]

@@ -2,8 +2,7 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::{FoundSecret, Outcome, Report, SecretLocation, explained};
-use crate::next_command::NextCommand;
+use super::{FoundSecret, Outcome, Report, SECRET_IN_UPLOAD, SecretLocation, explained};
 use crate::references::abridged;
 use crate::scrub::inventory::Owner;
 use crate::text::{format_time, several, wrap};
@@ -36,15 +35,16 @@ impl Report {
             number => format!("{} in cdkd's own files.", Self::summary(number)),
         };
         wrap(&mut out, 0, &heading);
-        if !secrets.is_empty() {
+        if let Some(command) = self.command_to_deliver() {
             wrap(
                 &mut out,
                 0,
                 &format!(
-                    "Rotate those not rotated since; {} sets the new values.",
-                    NextCommand::revert_drift([])
+                    "Rotate those not rotated since, and give the resources the new values with {command}."
                 ),
             );
+        } else if !secrets.is_empty() {
+            wrap(&mut out, 0, "Rotate those not rotated since.");
         }
 
         for secret in &secrets {
@@ -65,6 +65,11 @@ impl Report {
         );
         out.push('\n');
         wrap(&mut out, 0, &self.totals());
+        let uploads =
+            self.all_warnings().iter().filter(|warning| warning.starts_with(SECRET_IN_UPLOAD)).count();
+        if uploads > 0 {
+            wrap(&mut out, 0, &format!("Uploads that still have a secret: {uploads}."));
+        }
         out
     }
 
@@ -126,10 +131,14 @@ impl Report {
         }
     }
 
-    fn add_warnings(&self, out: &mut String) {
-        // Several runs may have deployed one upload.
+    /// Returns each warning once. Several runs may have deployed one upload.
+    fn all_warnings(&self) -> IndexSet<&String> {
         let of_stacks = self.examined.iter().flat_map(|examined| &examined.warnings);
-        let warnings: IndexSet<&String> = self.warnings.iter().chain(of_stacks).collect();
+        self.warnings.iter().chain(of_stacks).collect()
+    }
+
+    fn add_warnings(&self, out: &mut String) {
+        let warnings = self.all_warnings();
         if warnings.is_empty() {
             return;
         }

@@ -14,7 +14,7 @@ use super::recording::{CacheEntry, Recording, version_if_complete};
 use super::type_check::TypeCheck;
 use crate::app::App;
 use crate::app::assembly_lock::AssemblyLock;
-use crate::app::relay;
+use crate::app::relay::{self, Route};
 use crate::config::Config;
 
 #[derive(Clone, Copy)]
@@ -42,7 +42,7 @@ impl Runner<'_> {
         let recorder = entry.as_ref().and_then(|_| Recorder::start(&app.command()?));
         let cdk =
             command.build(app, recorder.as_ref().map(|recorder| recorder.app_command.as_str()), config)?;
-        let outcome = relay::run(cdk, command.relayed());
+        let outcome = relay::run(cdk, command.relayed(), Route::for_command(config));
 
         if let Some((entry, variables)) = entry.zip(recorder.and_then(Recorder::finish))
             && outcome.is_ok()
@@ -92,10 +92,12 @@ impl Runner<'_> {
     }
 
     fn run_directly(&self, recording: &Recording, command: &CliCommand) -> Option<Result<()>> {
+        let route = Route::for_command(self.config);
         let run = |line: &str| {
             Some(relay::run_other(
                 self.shell(line, recording)?,
                 command.relayed(),
+                route,
                 "the app failed to synthesize",
             ))
         };
@@ -103,7 +105,7 @@ impl Runner<'_> {
         let line = self.app.command()?;
         let folder = self.app.source.as_ref()?.canonicalize().ok()?;
         let Some(parsed) = AppCommand::parse(&line) else { return run(&line) };
-        let Some(check) = parsed.tsc.clone().and_then(|flags| TypeCheck::find(&folder, flags)) else {
+        let Some(check) = parsed.tsc.clone().and_then(|flags| TypeCheck::find(&folder, flags, route)) else {
             return run(&line);
         };
 

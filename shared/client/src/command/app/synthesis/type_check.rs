@@ -7,22 +7,22 @@ use cdkd_client::Result;
 use serde_json::Value;
 
 use super::installed;
-use crate::app::relay;
-use crate::app::relay::Relayed;
+use crate::app::relay::{self, Relayed, Route};
 
 pub struct TypeCheck {
     program: PathBuf,
     arguments: Vec<String>,
     folder: PathBuf,
+    route: Route,
     /// Whether the app has to wait for its end.
     pub runs_first: bool,
 }
 
 impl TypeCheck {
     /// Returns `None` if the app has no `tsc` of its own.
-    pub fn find(folder: &Path, arguments: Vec<String>) -> Option<Self> {
+    pub fn find(folder: &Path, arguments: Vec<String>, route: Route) -> Option<Self> {
         let program = installed(folder, ".bin/tsc")?;
-        let check = Self { program, arguments, folder: folder.to_owned(), runs_first: true };
+        let check = Self { program, arguments, folder: folder.to_owned(), route, runs_first: true };
         Some(Self { runs_first: check.writes_files(), ..check })
     }
 
@@ -37,7 +37,7 @@ impl TypeCheck {
     }
 
     pub fn run(&self) -> Result<()> {
-        relay::run_other(self.command(), Relayed::Both, "`tsc` failed")
+        relay::run_other(self.command(), Relayed::Both, self.route, "`tsc` failed")
     }
 
     fn command(&self) -> Command {

@@ -28,7 +28,10 @@ pub fn refuse(app: &App, request: &Request) -> Result<()> {
         app.assembly.display(),
         abridged(&skipped, NAMED, ", ")
     );
-    let hint = format!("bundle all stacks with {}, and run this command again", synth_command(&app.assembly));
+    let hint = format!(
+        "bundle all stacks with {}, adding any `--context` of the earlier synthesis, and run this command again",
+        synth_command(&app.assembly)
+    );
     Err(Error::with_code(Code::UnsafeAssemblyPath, message).hint(hint))
 }
 

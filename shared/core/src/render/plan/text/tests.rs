@@ -124,6 +124,42 @@ fn a_new_resource_takes_one_line_and_verbose_has_its_properties() {
 }
 
 #[test]
+fn the_settings_outputs_and_exports_of_a_new_stack_take_a_line_each() {
+    let mut first = json!({
+        "resources": [{ "id": "Q", "type": "AWS::SQS::Queue", "operation": "create" }],
+        "settings": [{ "path": "Tags.team", "after": "web" }, { "path": "TerminationProtection", "after": true }],
+        "outputs": [{ "name": "Url", "after": "(known after `Q`)" }, { "name": "Stage", "after": "dev" }],
+        "exports": [{ "name": "Jobs", "change": "add", "after": "(known after `Q.Arn`)" }],
+    });
+    assert_eq!(
+        text(&[plan(&first)]),
+        "\
+Web (eu-west-1): 1 to create, 2 settings to change
+  + Q  AWS::SQS::Queue
+  + settings: Tags.team = \"web\", TerminationProtection = true
+  + outputs: Url, Stage = \"dev\"
+  + exports: Jobs
+
+Summary of Web: 1 to create, 2 settings to change
+1 stack changes.
+"
+    );
+
+    let whole = "    + Url: (known after `Q`)\n";
+    assert!(report(&[plan(&first)], Remarks { verbose: true, ..Remarks::default() }).contains(whole));
+    first["unchanged"] = json!(1);
+    assert!(text(&[plan(&first)]).contains(whole));
+}
+
+#[test]
+fn a_log_has_each_action_with_its_service() {
+    let what = json!({ "Action": ["s3:GetObject", "s3:PutObject"], "Resource": "*" });
+    let plans = [plan(&json!({ "rights": [{ "id": "Role", "change": "allow", "what": what }] }))];
+    assert!(security_in(&plans, None).contains("may s3:GetObject, s3:PutObject on *"));
+    assert!(security(&plans).contains("may s3:{GetObject, PutObject} on *"));
+}
+
+#[test]
 fn a_wider_statement_stands_once_and_a_narrower_one_is_still_shown() {
     let shown = |before: &[&str], after: &[&str]| {
         let policy = |actions: &[&str]| json!({ "PolicyDocument": { "Statement": [{ "Effect": "Allow", "Action": actions, "Resource": "*" }] } });

@@ -18,6 +18,7 @@ use super::cli::CliCommand;
 use super::recording::{CacheEntry, Recording};
 use super::type_check::TypeCheck;
 use super::{Runner, inputs, installed};
+use crate::app::relay::Route;
 
 #[derive(Default)]
 pub struct Standby(RefCell<State>);
@@ -86,7 +87,7 @@ impl State {
 
         let inputs = inputs::digest(app)?;
         let type_check = match &command.tsc {
-            Some(flags) => Some(TypeCheck::find(&folder, flags.clone())?),
+            Some(flags) => Some(TypeCheck::find(&folder, flags.clone(), Route::for_command(config))?),
             None => None,
         };
         let recording = CacheEntry::find(app, synth, config).and_then(|entry| entry.read());

@@ -1,0 +1,71 @@
+//! Writes the settings, outputs and exports of a new stack. All of them are added, so each kind takes one line.
+
+use serde_json::Value;
+
+use super::lines::Lines;
+use super::words::{automatic_export_in_words, automatic_output_in_words, repeats_export};
+use crate::preview::has_unknown;
+use crate::stack_plan::Operation;
+use crate::stack_plan::view::stack_view::{ExportChange, ExportView, OutputView, StackView};
+use crate::stack_plan::view::values::written;
+
+/// Whether a plan only adds to a stack that has nothing yet.
+pub(super) fn is_new(plan: &StackView) -> bool {
+    let is_new_export =
+        |export: &ExportView| export.change == ExportChange::Add && export.consumers.is_empty();
+
+    plan.unchanged == 0
+        && !plan.resources.is_empty()
+        && plan.resources.iter().all(|resource| resource.is(Operation::Create))
+        && plan.settings.iter().all(|setting| setting.before.is_none())
+        && plan.outputs.iter().all(|output| output.before.is_none())
+        && plan.exports.iter().all(is_new_export)
+}
+
+pub(super) fn add_values(out: &mut Lines, plan: &StackView) {
+    let settings = plan.settings.iter().map(|setting| with_value(&setting.path, setting.after.as_ref()));
+    add_list(out, "settings", &Vec::from_iter(settings));
+
+    let mut outputs = Vec::new();
+    for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
+        outputs.push(describe(output, automatic_output_in_words(output)));
+    }
+    add_list(out, "outputs", &outputs);
+
+    let exports =
+        plan.exports.iter().map(|export| describe(&export.output, automatic_export_in_words(export)));
+    add_list(out, "exports", &Vec::from_iter(exports));
+}
+
+/// `purpose` is the sentence about an output that CDK has made, with its sign.
+fn describe(output: &OutputView, purpose: Option<String>) -> String {
+    match purpose {
+        Some(sentence) => sentence.trim_start_matches("+ ").to_owned(),
+        None => with_value(&output.name, output.after.as_ref().filter(|value| !has_unknown(value))),
+    }
+}
+
+fn with_value(name: &str, value: Option<&Value>) -> String {
+    match value {
+        Some(value) => format!("{name} = {}", written(value)),
+        None => name.to_owned(),
+    }
+}
+
+/// How each output begins that CDK has made for a weak reference. A list has these words once.
+const FOR_OTHERS: &str = "other stacks can use ";
+
+fn add_list(out: &mut Lines, kind: &str, entries: &[String]) {
+    if entries.is_empty() {
+        return;
+    }
+
+    let mut entries: Vec<&str> = entries.iter().map(String::as_str).collect();
+    entries.sort_by_key(|entry| entry.starts_with(FOR_OTHERS));
+    for entry in entries.iter_mut().filter(|entry| entry.starts_with(FOR_OTHERS)).skip(1) {
+        *entry = entry.trim_start_matches(FOR_OTHERS);
+    }
+
+    let separator = if entries.iter().any(|entry| entry.contains(", ")) { "; " } else { ", " };
+    out.add(2, &format!("+ {kind}: {}", entries.join(separator)));
+}

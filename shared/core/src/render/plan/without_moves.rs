@@ -1,0 +1,84 @@
+//! Says what a deploy risks without the moves that it offers, so that one question can be about both of its plans.
+
+use super::lines::Lines;
+use super::readable::readable;
+use super::text::{add_grantees, one, warnings};
+use crate::stack_plan::view::stack_view::{ResourceView, StackView};
+
+/// Writes what the plans `without` the moves remove, overwrite or allow beyond those `with` them.
+pub fn without_moves(with: &[StackView], without: &[StackView], width: Option<usize>) -> String {
+    let with = readable(with, false);
+    let mut out = Lines::new(width);
+    out.add(0, "Without the moves, the resources would be created anew, with these further changes:");
+
+    let nothing = StackView::default();
+    for plan in readable(without, false) {
+        let is_same_stack = |other: &&StackView| {
+            other.stack == plan.stack && other.region == plan.region && other.account == plan.account
+        };
+        let shown = with.iter().find(is_same_stack).unwrap_or(&nothing);
+
+        for resource in &plan.resources {
+            let is_at_risk = resource.removes() || resource.loses_data || resource.has_hotfixes();
+            if is_at_risk && !shown.resources.iter().any(|other| has_same_fate(resource, other)) {
+                one(&mut out, resource, &plan, 2, false);
+            }
+        }
+
+        let known = warnings(shown);
+        for warning in warnings(&plan).iter().filter(|warning| !known.contains(warning)) {
+            out.add(2, &format!("! {warning}"));
+        }
+
+        let mut permissions = plan.permissions;
+        permissions.retain(|permission| !shown.permissions.contains(permission));
+        add_grantees(&mut out, &permissions);
+    }
+    out.text
+}
+
+fn has_same_fate(resource: &ResourceView, other: &ResourceView) -> bool {
+    resource.id == other.id
+        && resource.operation == other.operation
+        && resource.may_replace == other.may_replace
+        && resource.loses_data == other.loses_data
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::stack_plan::view::from_json;
+
+    #[test]
+    fn all_that_only_the_other_plan_removes_or_allows_is_named() {
+        let gone = json!({ "id": "Gone", "type": "AWS::SNS::Topic", "operation": "delete" });
+        let known = json!({ "id": "Known", "change": "attach", "what": "arn:p" });
+        let with = json!({ "stack": "Web", "resources": [gone], "rights": [known] });
+        let without = json!([
+            {
+                "stack": "Web",
+                "resources": [
+                    gone,
+                    { "id": "New", "type": "AWS::SQS::Queue", "operation": "create" },
+                    { "id": "Old", "type": "AWS::SQS::Queue", "operation": "delete", "losesData": true },
+                ],
+                "rights": [known, { "id": "Role", "change": "attach", "what": "arn:q" }],
+            },
+            { "stack": "Api", "resources": [{ "id": "Gone", "type": "AWS::SNS::Subscription", "operation": "replace" }] },
+        ]);
+
+        let without: Vec<StackView> = from_json(&without);
+        let text = without_moves(&[from_json(&with)], &without, None);
+        assert_eq!(
+            text.lines().skip(1).collect::<Vec<_>>(),
+            [
+                "  - Old  AWS::SQS::Queue",
+                "      ! its data is lost",
+                "  + Role gets the policy arn:q",
+                "  ± Gone  AWS::SNS::Subscription  replaced",
+            ]
+        );
+    }
+}
