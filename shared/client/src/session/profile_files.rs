@@ -123,8 +123,10 @@ impl ProfileFile {
                 let section = header.rsplit_once(']').map(|(section, _)| plain_section(kind, section));
                 is_in_section = section.is_some();
                 if section.as_deref().is_some_and(|section| lacks_prefix(kind, section)) {
-                    file.warnings
-                        .push(format!("{} begins no profile: in this file, write `[profile NAME]`", place()));
+                    file.warnings.push(format!(
+                        "{} begins no profile: in this file, write `[profile NAME]`",
+                        location()
+                    ));
                 }
                 match section {
                     Some(section) => file.add_line(&format!("[{section}]")),
