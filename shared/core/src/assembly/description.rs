@@ -1,4 +1,8 @@
 //! Describes stacks that exist, so that a run can take them over from CloudFormation, or deploy them again.
+//!
+//! Such a run has no uploaded assembly. A [`StackDescription`] has what CloudFormation or a record says about a stack. [`select`] writes
+//! descriptions as the files of a cloud assembly in memory, and reads them like an upload, so the rest of the run is that of any deploy.
+//! An [`AdoptedStack`] has the facts that only an adoption needs, such as the physical ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +46,7 @@ pub struct StackDescription {
     /// The stack policy, or the empty text if there is none.
     pub policy: String,
     pub notification_arns: Vec<String>,
-    /// The ARN of the role that has changed its resources, if it has one of its own.
+    /// The ARN of the role with which CloudFormation changes the resources, if the stack has one.
     pub role: Option<String>,
     /// When CloudFormation has last updated the stack, or the epoch if it has only created it.
     pub last_update: Timestamp,
@@ -59,7 +63,7 @@ pub struct StackDescription {
 }
 
 impl StackDescription {
-    /// Returns the stack in the form of those that an app has.
+    /// Returns the stack as if it had been selected from an app.
     pub(crate) fn into_selected(self, key: &RecordKey, account: &Account) -> Result<Vec<SelectedStack>> {
         let request = Request {
             stacks: Vec::new(),
@@ -73,7 +77,7 @@ impl StackDescription {
         Ok(select(request, &BTreeMap::from([(key.clone(), self)]))?.stacks)
     }
 
-    /// Returns the resources of the stack and its nested stacks.
+    /// Collects what an adoption needs to know about the stack and its nested stacks.
     pub fn adopted(&self) -> AdoptedStack {
         let mut adopted = AdoptedStack {
             stack_id: self.stack_id.clone(),
@@ -81,11 +85,12 @@ impl StackDescription {
             keeps_id: uses_stack_id(&self.template),
             ..AdoptedStack::default()
         };
-        self.list(&StackPath::ROOT, &mut adopted);
+        self.add_to_adopted(&StackPath::ROOT, &mut adopted);
         adopted
     }
 
-    /// Gives the templates the letters back that CloudFormation does not return. `known` are texts of the app.
+    /// Puts the letters outside ASCII, which CloudFormation returns as question marks, back into the templates. `known` are the texts of
+    /// the app that have such letters.
     pub fn restore_texts(&mut self, known: &[String]) {
         texts::restore(&mut self.template, known);
         self.nested.values_mut().for_each(|nested| nested.restore_texts(known));
@@ -114,7 +119,7 @@ impl StackDescription {
         self.exports.keys().map(|name| name.as_str().into()).chain(nested).collect()
     }
 
-    /// Notes in the templates that CloudFormation has deployed them, if that makes a difference.
+    /// Marks each template as deployed by CloudFormation, if it has a policy or a `cfn-init` configuration that needs CloudFormation.
     pub fn note_cloudformation(&mut self) {
         let resources = self.template["Resources"].as_object();
         let has_features = |resource: &Value| {
@@ -128,37 +133,39 @@ impl StackDescription {
         self.nested.values_mut().for_each(Self::note_cloudformation);
     }
 
-    /// Returns the nested stack at a path. That of the stack itself is empty.
+    /// Returns the nested stack at a path, or this stack for the root path.
     pub fn at(&mut self, path: &StackPath) -> Option<&mut Self> {
         path.segments().try_fold(self, |stack, logical_id| stack.nested.get_mut(logical_id.as_str()))
     }
 
-    fn list(&self, path: &StackPath, adopted: &mut AdoptedStack) {
-        let own = self.resources.iter();
-        adopted.resources.extend(own.map(|(logical_id, physical)| (path.join(logical_id), physical.clone())));
+    /// Adds the facts about this stack, which is at `path`, and about its nested stacks to `adopted`.
+    fn add_to_adopted(&self, path: &StackPath, adopted: &mut AdoptedStack) {
+        for (logical_id, physical_id) in &self.resources {
+            adopted.resources.insert(path.join(logical_id), physical_id.clone());
+        }
         let protected = stack_policy::protected(&self.policy, &self.template);
         adopted.protected.extend(protected.iter().map(|logical_id| path.join(logical_id)));
         adopted.handles.extend(handles_in_use(&self.template).map(|logical_id| path.join(logical_id)));
         adopted.fetched.extend(self.fetched.clone());
         adopted.texts.extend(texts::outside_ascii(&self.template));
         for (logical_id, nested) in &self.nested {
-            nested.list(&path.child(logical_id), adopted);
+            nested.add_to_adopted(&path.child(logical_id), adopted);
         }
     }
 
     /// Adds the stack and its nested stacks under their full names.
-    fn add_to<'s>(&'s self, name: String, all: &mut BTreeMap<String, &'s Self>) {
+    fn index_by_name<'s>(&'s self, name: String, all: &mut BTreeMap<String, &'s Self>) {
         for (logical_id, nested) in &self.nested {
-            nested.add_to(nested_name(&name, logical_id), all);
+            nested.index_by_name(nested_name(&name, logical_id), all);
         }
         all.insert(name, self);
     }
 
-    /// Writes the templates of the stack and its nested stacks. Returns the name of that of the stack.
-    fn write(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> String {
+    /// Adds the templates of the stack and its nested stacks to `files`. Returns the name of the file for the stack itself.
+    fn write_templates(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> String {
         let mut template = unpinned(&original(&self.template));
         for (logical_id, nested) in &self.nested {
-            let file = nested.write(&format!("{name}.{logical_id}"), files);
+            let file = nested.write_templates(&format!("{name}.{logical_id}"), files);
             template["Resources"][logical_id.as_str()]["Metadata"][TEMPLATE_FILE] = json!(file);
         }
         let file = format!("{name}.template.json");
@@ -183,14 +190,15 @@ fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
     conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
 }
 
-/// Sets [`AdoptedStack::name_sources`].
+/// Finds the custom resources whose values are used as names, as credentials, or by another handler, and lists them in
+/// [`AdoptedStack::name_sources`].
 pub fn note_name_sources(
     stacks: &BTreeMap<RecordKey, StackDescription>,
     adopted: &mut BTreeMap<RecordKey, AdoptedStack>,
 ) {
     let mut all = BTreeMap::new();
     for (key, stack) in stacks {
-        stack.add_to(key.stack.to_string(), &mut all);
+        stack.index_by_name(key.stack.to_string(), &mut all);
     }
     let originals: Vec<Value> = all.values().map(|stack| original(&stack.template)).collect();
     let templates = all.keys().cloned().zip(&originals).collect();
@@ -205,11 +213,14 @@ pub fn note_name_sources(
         }
     }
 
-    // An unadopted resource can get a hidden value only from another remaining one.
-    let drawn = drawn_names::find(&templates, &foreign_reads, &exists)
-        .into_iter()
-        .map(|DrawnName { source, .. }| source);
-    for source in drawn.chain(drawn_names::inputs_of_handlers(&templates)) {
+    let mut sources = Vec::new();
+    for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &exists) {
+        sources.push(source);
+    }
+    // A custom resource that stays in CloudFormation can get a hidden value only from another one that stays there.
+    sources.extend(drawn_names::inputs_of_handlers(&templates));
+
+    for source in sources {
         let (root, path) = StackPath::split_stack_name(&source.stack);
         if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
             stack.name_sources.insert(path.join(&source.logical_id));
@@ -230,21 +241,21 @@ pub(crate) fn assembly(
 ) -> BTreeMap<String, Vec<u8>> {
     let mut files = BTreeMap::new();
     let mut artifacts = Map::new();
-    for (RecordKey { stack, region }, found) in stacks {
+    for (RecordKey { stack, region }, description) in stacks {
         // A name may be deployed in several regions.
         let id = if artifacts.contains_key(stack.as_str()) {
             format!("{stack}_{region}")
         } else {
             stack.to_string()
         };
-        let template = found.write(&id, &mut files);
+        let template = description.write_templates(&id, &mut files);
         let artifact = json!({
             "type": "aws:cloudformation:stack",
             "environment": format!("aws://{account}/{region}"),
             "properties": {
-                "stackName": stack, "templateFile": template, "parameters": found.parameters, "tags": found.tags,
-                "terminationProtection": found.termination_protection, "notificationArns": found.notification_arns,
-                "cloudFormationExecutionRoleArn": found.role,
+                "stackName": stack, "templateFile": template, "parameters": description.parameters, "tags": description.tags,
+                "terminationProtection": description.termination_protection, "notificationArns": description.notification_arns,
+                "cloudFormationExecutionRoleArn": description.role,
             },
         });
         artifacts.insert(id, artifact);
@@ -265,7 +276,7 @@ pub struct AdoptedStack {
     /// The outputs that stay in CloudFormation, because others use them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
-    /// Those of them that stacks of CloudFormation read with `Fn::GetStackOutput`, or may read.
+    /// Those of the `kept_outputs` that stacks of CloudFormation read with `Fn::GetStackOutput`, or may read.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub read_outputs: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -308,7 +319,7 @@ impl AdoptedStack {
                 || self.name_sources.contains(address))
     }
 
-    /// Returns what CloudFormation has read from Parameter Store. The record has to say that, whatever is there by now.
+    /// Returns the values that CloudFormation has read from Parameter Store. The record has to have those, even if they have changed since.
     pub fn lookups(&self) -> impl Iterator<Item = (Lookup, LookupResult)> {
         let fetched = self.fetched.clone().into_iter();
         fetched.map(|(name, value)| (Lookup::Parameter(name), LookupResult::Text(value)))

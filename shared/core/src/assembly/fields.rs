@@ -81,11 +81,13 @@ impl<'a> Fields<'a> {
     /// Reads a map of objects in the order of the document. It is empty if the field is absent.
     pub fn objects(&self, key: &str) -> Result<Vec<(&'a str, Fields<'a>)>> {
         let Some(outer) = self.object(key)? else { return Ok(Vec::new()) };
-        outer
-            .map
-            .keys()
-            .filter_map(|name| outer.object(name).transpose().map(|inner| Ok((name.as_str(), inner?))))
-            .collect()
+        let mut objects = Vec::new();
+        for name in outer.map.keys() {
+            if let Some(inner) = outer.object(name)? {
+                objects.push((name.as_str(), inner));
+            }
+        }
+        Ok(objects)
     }
 
     /// Reads a list of objects. It is empty if the field is absent.
@@ -93,14 +95,13 @@ impl<'a> Fields<'a> {
         let Some(items) = self.field(key, "a list of objects", Value::as_array)? else {
             return Ok(Vec::new());
         };
-        items
-            .iter()
-            .enumerate()
-            .map(|(n, item)| match item {
-                Value::Object(map) => Ok(self.child(&format!("{key}.{n}"), map)),
-                _ => Err(self.wrong_field(key, "a list of objects")),
-            })
-            .collect()
+
+        let mut objects = Vec::new();
+        for (index, item) in items.iter().enumerate() {
+            let Value::Object(map) = item else { return Err(self.wrong_field(key, "a list of objects")) };
+            objects.push(self.child(&format!("{key}.{index}"), map));
+        }
+        Ok(objects)
     }
 
     /// All fields with their values, without those that are `null`.
@@ -112,6 +113,7 @@ impl<'a> Fields<'a> {
         self.map.get(key).filter(|value| !value.is_null())
     }
 
+    /// Converts a field with `read`. The result is `None` if the field is absent, and an error if `read` returns `None`.
     fn field<T>(
         &self,
         key: &str,

@@ -55,7 +55,7 @@ pub struct DeployInput {
     pub warnings: Vec<String>,
 }
 
-/// What the caller says about a run. Nobody has checked it.
+/// What the caller says about a run: who has started it, and from which commit. cdkd shows these texts but cannot verify them.
 #[serde_with::apply(String => #[serde(skip_serializing_if = "String::is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -65,10 +65,10 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// How many characters of each are kept.
+    /// How many characters of each text are kept.
     const LONGEST: usize = 200;
 
-    /// Takes them from the input itself, because `startedBy` may have any type.
+    /// Reads the claims from the raw input, because `startedBy` may have any JSON type there.
     pub fn from_input(input: &Value) -> Self {
         let text =
             |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
@@ -172,7 +172,7 @@ pub struct DriftInput {
     pub warnings: Vec<String>,
 }
 
-/// The name under which [`StackValues`] has those for every stack of the run.
+/// The key under which [`StackValues`] has the values for every stack of the run.
 pub const ALL_STACKS: &str = "*";
 
 /// How messages call the input of a deploy.
@@ -211,32 +211,12 @@ impl DeployInput {
             warnings,
         ) = read(input, form)?;
         check_options(&given.options)?;
-        let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;
-
-        let source = match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to.clone())
-        {
-            (None, true, false, None) => AssemblySource::CloudFormation,
-            (None, false, true, None) => AssemblySource::Records,
-            (None, false, false, Some(rollback_to)) => AssemblySource::History(rollback_to),
-            (assembly, false, false, None) => {
-                let location = assembly.and_then(Location::parse);
-                AssemblySource::Upload(location.ok_or_else(|| {
-                    form.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`")
-                })?)
-            }
-            _ => {
-                let message =
-                    format!("{DEPLOY} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`");
-                return Err(
-                    Error::new(Code::InvalidInput, message).hint("use only one of them in an execution")
-                );
-            }
-        };
+        let source = read_source(&given)?;
 
         let input = Self {
             source,
-            stacks: patterns(form, given.stacks.clone())?,
+            stacks: checked_patterns(form, given.stacks.clone())?,
             region: region(form, given.region.as_deref())?,
             parameters: StackValues::read("parameters", &given.parameters)?,
             existing: match &given.adopt {
@@ -253,32 +233,58 @@ impl DeployInput {
             given,
             warnings,
         };
+        input.check_fields_fit_source()?;
+        Ok(input)
+    }
 
-        if !input.forget.is_empty() && input.source != AssemblySource::Records {
+    /// Refuses fields that make no sense for the source of the templates.
+    fn check_fields_fit_source(&self) -> Result<()> {
+        if !self.forget.is_empty() && self.source != AssemblySource::Records {
             let message = format!("{DEPLOY} has `forget` without `redeploy`");
             return Err(Error::new(Code::InvalidInput, message)
                 .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
 
-        if let AssemblySource::Upload(_) = input.source {
-            return Ok(input);
+        if let AssemblySource::Upload(_) = self.source {
+            return Ok(());
         }
 
-        if input.stacks.is_empty() && !matches!(input.source, AssemblySource::History(_)) {
-            return Err(form.wrong_field("stacks", "a list of at least one stack name"));
+        if self.stacks.is_empty() && !matches!(self.source, AssemblySource::History(_)) {
+            return Err(forms::DEPLOY.wrong_field("stacks", "a list of at least one stack name"));
         }
-        if input.import_existing_resources {
+        if self.import_existing_resources {
             let message = format!("{DEPLOY} has `importExistingResources`, but no `assembly`");
             return Err(
                 Error::new(Code::InvalidInput, message).hint("add `assembly`, or leave the field out")
             );
         }
-        if input.options.publish_only {
+        if self.options.publish_only {
             let message = format!("{DEPLOY} has `options.publishOnly`, but no `assembly`");
             return Err(Error::new(Code::InvalidInput, message));
         }
+        Ok(())
+    }
+}
 
-        Ok(input)
+/// Decides where the templates come from. The input has to have exactly one of four fields.
+fn read_source(given: &StartDeploy) -> Result<AssemblySource> {
+    let is_adoption = given.adopt == Some(Adoption::Stacks(true));
+
+    match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to.clone()) {
+        (None, true, false, None) => Ok(AssemblySource::CloudFormation),
+        (None, false, true, None) => Ok(AssemblySource::Records),
+        (None, false, false, Some(rollback_to)) => Ok(AssemblySource::History(rollback_to)),
+        (assembly, false, false, None) => match assembly.and_then(Location::parse) {
+            Some(location) => Ok(AssemblySource::Upload(location)),
+            None => {
+                Err(forms::DEPLOY.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`"))
+            }
+        },
+        _ => {
+            let message =
+                format!("{DEPLOY} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`");
+            Err(Error::new(Code::InvalidInput, message).hint("use only one of them in an execution"))
+        }
     }
 }
 
@@ -296,7 +302,10 @@ fn check_app(given: &StartDeploy) -> Result<()> {
             .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`; `--prune` then destroys only stacks that were \
                 deployed with that name, so a stack that has left the app already has to be destroyed by its name"));
     }
-    given.expire_in.as_deref().map(Expiry::parse).transpose()?;
+
+    if let Some(expire_in) = &given.expire_in {
+        Expiry::parse(expire_in)?;
+    }
     given.rollback_triggers.as_ref().map_or(Ok(()), RollbackTriggers::check)
 }
 
@@ -304,9 +313,9 @@ impl Location {
     /// Parses an address. Returns `None` if it has neither of the two forms.
     pub fn parse(text: &str) -> Option<Self> {
         let (bucket, key) = text.strip_prefix("s3://")?.split_once('/')?;
-        let fits = (3..=63).contains(&bucket.len())
+        let is_bucket_name = (3..=63).contains(&bucket.len())
             && bucket.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-' || c == b'.');
-        if !fits {
+        if !is_bucket_name {
             return None;
         }
         let bucket = bucket.to_owned();
@@ -352,9 +361,10 @@ impl StackValues {
         for (key, value) in given.iter().filter(|(_, value)| !value.is_null()) {
             let wrong = |expected| forms::DEPLOY.wrong_field(&format!("{field}.{key}"), expected);
             if let Value::Object(values) = value {
-                let of_stack = all.entry(key.clone()).or_default();
+                let stack_values = all.entry(key.clone()).or_default();
                 for (name, value) in values {
-                    of_stack.insert(name.clone(), scalar(value).ok_or_else(|| wrong("a map of strings"))?);
+                    stack_values
+                        .insert(name.clone(), scalar(value).ok_or_else(|| wrong("a map of strings"))?);
                 }
                 continue;
             }
@@ -374,8 +384,9 @@ impl StackValues {
     /// Returns the values that the run gives to a stack. The input may call the stack by its name,
     /// display name or artifact id.
     pub fn for_stack(&self, names: [&str; 3]) -> IndexMap<String, String> {
-        let own = self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
-        let given = self.0.get(ALL_STACKS).into_iter().chain(own).flatten();
+        let for_this_stack =
+            self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
+        let given = self.0.get(ALL_STACKS).into_iter().chain(for_this_stack).flatten();
         given.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
@@ -449,7 +460,12 @@ impl ScrubInput {
     /// Parses an execution's input. A schedule passes none of the fields.
     pub fn parse(input: &Value) -> Result<Self> {
         let (StartScrub { stacks, region, dry_run, fail, .. }, warnings) = read(input, &forms::SCRUB)?;
-        Ok(Self { selection: selected(&forms::SCRUB, stacks, region.as_deref())?, dry_run, fail, warnings })
+        Ok(Self {
+            selection: read_selection(&forms::SCRUB, stacks, region.as_deref())?,
+            dry_run,
+            fail,
+            warnings,
+        })
     }
 }
 
@@ -457,21 +473,26 @@ impl DriftInput {
     /// Parses an execution's input. A schedule passes none of the fields.
     pub fn parse(input: &Value) -> Result<Self> {
         let (StartDrift { stacks, region, accept, fail, .. }, warnings) = read(input, &forms::DRIFT)?;
-        Ok(Self { selection: selected(&forms::DRIFT, stacks, region.as_deref())?, accept, fail, warnings })
+        Ok(Self {
+            selection: read_selection(&forms::DRIFT, stacks, region.as_deref())?,
+            accept,
+            fail,
+            warnings,
+        })
     }
 }
 
-fn selected(form: &Form, stacks: Vec<String>, place: Option<&str>) -> Result<selection::Selection> {
+fn read_selection(form: &Form, stacks: Vec<String>, place: Option<&str>) -> Result<selection::Selection> {
     let stacks = stack_names(form, stacks, "a list of stack names")?;
     Ok(selection::Selection { region: region(form, place)?, stacks })
 }
 
 fn stack_names(form: &Form, stacks: Vec<String>, expected: &str) -> Result<Vec<StackName>> {
-    let names = patterns(form, stacks)?;
+    let names = checked_patterns(form, stacks)?;
     names.iter().map(|name| name.parse().map_err(|_| form.wrong_field("stacks", expected))).collect()
 }
 
-fn patterns(form: &Form, stacks: Vec<String>) -> Result<Vec<String>> {
+fn checked_patterns(form: &Form, stacks: Vec<String>) -> Result<Vec<String>> {
     if stacks.iter().any(String::is_empty) {
         return Err(form.wrong_field("stacks", "a list of strings that are not empty"));
     }

@@ -7,9 +7,8 @@
 //!
 //! The formats are described by the JSON schemas in the npm package `@aws-cdk/cloud-assembly-schema`.
 //!
-//! `manifest` reads the artifacts, `select` matches names and patterns, and `input` checks the values of an input. `include` and
-//! `macros` expand templates, the latter with `template::macros`. An adoption or a redeploy has no upload, and gets its stacks from
-//! `description`.
+//! `manifests` reads the artifacts, `stacks` matches names and patterns, `templates` expands includes and macros, and `input` checks the
+//! values of an input. An adoption or a redeploy has no upload, and gets its stacks from `description`.
 
 pub mod archive;
 pub mod description;

@@ -1,4 +1,4 @@
-//! Reads what the stack policy of a stack of CloudFormation forbids.
+//! Reads which resources a stack policy of CloudFormation protects, and writes the policies that adoptions and releases set.
 //!
 //! Source: AWS CloudFormation User Guide, "Prevent updates to stack resources". A policy denies all that it does not allow.
 
@@ -39,16 +39,17 @@ pub fn for_rollback(adopting: &Value) -> String {
         return ONLY_MODIFY.to_owned();
     };
 
-    let of_probes = json!({ "StringEquals": { "ResourceType": [type_name] } });
+    let has_type_of_probes = json!({ "StringEquals": { "ResourceType": [type_name] } });
     let statements = json!([
         { "Effect": "Allow", "Action": MODIFY, "Principal": "*", "Resource": "*" },
-        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": "*", "Condition": of_probes },
+        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": "*", "Condition": has_type_of_probes },
         { "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "*" },
     ]);
     json!({ "Statement": statements }).to_string()
 }
 
-/// Returns the policy that the owner has given a stack. `present` is the one that it has, which an adoption may have set.
+/// Returns the policy that the user has given a stack. `present` is its current policy. If an adoption has set that, the user's policy
+/// is saved in the `template`.
 pub fn set_by_owner(present: &str, template: &Value) -> String {
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     if is_being_adopted(template) && parse(present) == parse(DENY_ALL) {
@@ -62,11 +63,14 @@ pub fn protected(policy: &str, template: &Value) -> Vec<String> {
     denied(policy, template, &["Update:Replace", "Update:Delete"])
 }
 
-/// Returns the policy that keeps these resources from being replaced or deleted, and allows all else. If their ids do not fit,
-/// it has the longest beginnings of them that do, and that none of the `others` has. Returns `None` if there are no such.
+/// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and allows all else.
+///
+/// If the ids make the policy too long, they are shortened to patterns such as `Orders*`, as little as possible. No pattern matches one
+/// of the `others`. Returns `None` if even the shortest such patterns do not fit.
 pub(crate) fn protecting(protected: &[&str], others: &[&str]) -> Option<String> {
     let shared_length =
         |id: &str, other: &str| id.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
+    // The shortest prefix of an id that none of the `others` has.
     let needed_length =
         |id: &&str| others.iter().map(|other| shared_length(id, other) + 1).max().unwrap_or(0);
     let needed_lengths: Vec<usize> = protected.iter().map(needed_length).collect();
@@ -76,12 +80,12 @@ pub(crate) fn protecting(protected: &[&str], others: &[&str]) -> Option<String> 
         let mut patterns = IndexSet::new();
         for (id, needed) in protected.iter().zip(&needed_lengths) {
             patterns.insert(match id.get(..length.max(*needed)) {
-                Some(beginning) if beginning != *id => format!("LogicalResourceId/{beginning}*"),
+                Some(prefix) if prefix != *id => format!("LogicalResourceId/{prefix}*"),
                 _ => format!("LogicalResourceId/{id}"),
             });
         }
 
-        let policy = denying_loss(&patterns);
+        let policy = deny_replace_and_delete(&patterns);
         if policy.len() <= LONGEST_POLICY {
             return Some(policy);
         }
@@ -89,7 +93,7 @@ pub(crate) fn protecting(protected: &[&str], others: &[&str]) -> Option<String> 
     None
 }
 
-fn denying_loss(resources: &IndexSet<String>) -> String {
+fn deny_replace_and_delete(resources: &IndexSet<String>) -> String {
     let policy = json!({ "Statement": [
         { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
         { "Effect": "Deny", "Action": ["Update:Replace", "Update:Delete"], "Principal": "*", "Resource": resources },
@@ -97,11 +101,12 @@ fn denying_loss(resources: &IndexSet<String>) -> String {
     policy.to_string()
 }
 
-/// Returns the logical ids of those that it keeps from being changed in place.
+/// Returns the logical ids of the resources of a template that a policy keeps from being changed in place.
 pub fn frozen(policy: &str, template: &Value) -> Vec<String> {
     denied(policy, template, &[MODIFY])
 }
 
+/// Returns the logical ids of the resources for which a policy denies any of the `actions`. Without a policy, all is allowed.
 fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
     if policy.trim().is_empty() {
         return Vec::new();
@@ -117,6 +122,7 @@ fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
     denied
 }
 
+/// Whether at least one statement applies to the action and the resource, and all statements that apply allow it.
 fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceType) -> bool {
     let applies = |statement: &&Value| {
         let mut conditions = statement["Condition"].as_object().into_iter().flatten();
@@ -128,7 +134,7 @@ fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceTy
     !applying.is_empty() && applying.iter().all(|statement| statement["Effect"] == "Allow")
 }
 
-/// Whether a field of a statement, or its opposite, covers a name.
+/// Whether a statement covers a name in its `field`, such as `Action`, or by not listing it in the opposite field, such as `NotAction`.
 fn covers(statement: &Value, field: &str, name: &str) -> bool {
     match statement.get(format!("Not{field}")) {
         Some(others) => !matches(others, name),

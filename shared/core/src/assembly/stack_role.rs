@@ -15,24 +15,27 @@ impl SelectedStack {
         self.named_role()?.parse().ok().filter(|role| is_allowed(role, allowed))
     }
 
-    /// Returns a warning if the stack is deployed without a role that its app has chosen. Every app names that of
-    /// `cdk bootstrap` without having chosen it.
+    /// Returns a warning if the app has chosen a role that the installation does not allow. The execution role of `cdk bootstrap` gets no
+    /// warning, because every app names it by default.
     pub fn role_warning(&self, allowed: &[String]) -> Option<String> {
         if self.role(allowed).is_some() {
             return None;
         }
         let named = self.named_role()?;
-        let of_bootstrap = format!("**:role/cdk-*-cfn-exec-role-{}-{}", self.account, self.region);
-        (!glob_matches(&of_bootstrap, &named)).then(|| {
-            format!(
-                "stack `{}` is deployed with the role of cdkd, not with its own execution role {named}, \
-                 and may get more permissions. To use its own role, add that to the parameter \
-                 `StackRoles` of cdkd's installation",
-                self.name
-            )
-        })
+        let bootstrap_role = format!("**:role/cdk-*-cfn-exec-role-{}-{}", self.account, self.region);
+        if glob_matches(&bootstrap_role, &named) {
+            return None;
+        }
+
+        Some(format!(
+            "stack `{}` is deployed with the role of cdkd, not with its own execution role {named}, \
+             and may get more permissions. To use its own role, add that to the parameter \
+             `StackRoles` of cdkd's installation",
+            self.name
+        ))
     }
 
+    /// Returns the execution role that the app names, with its placeholders replaced.
     fn named_role(&self) -> Option<String> {
         let named = self.execution_role.as_ref()?.replace("${AWS::Partition}", self.region.partition().name);
         Some(

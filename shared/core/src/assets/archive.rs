@@ -26,6 +26,15 @@ const DEFAULT_MODE: u32 = 0o644;
 /// not executable fails, whereas an executable text does no harm.
 pub const UNKNOWN_MODE: u32 = 0o755;
 
+// Each record begins with the letters `PK`, followed by a number for its kind.
+const PK: u16 = 0x4b50;
+const LOCAL_HEADER: u16 = 0x0403;
+const DATA_DESCRIPTOR: u16 = 0x0807;
+const DIRECTORY_RECORD: u16 = 0x0201;
+const ZIP64_END_RECORD: u16 = 0x0606;
+const ZIP64_END_LOCATOR: u16 = 0x0706;
+const END_RECORD: u16 = 0x0605;
+
 /// A file of the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item<S> {
@@ -103,12 +112,12 @@ impl Writer {
             .hint("give the file a shorter path")
         })?;
         let mut record = Vec::with_capacity(50 + name.len());
-        let (flags, method, crc32, compressed, size) = header_fields(name.as_bytes(), content);
-        // The header has zeros for the numbers that follow the bytes.
+        let FileFields { flags, method, crc32, compressed, size } = header_fields(name.as_bytes(), content);
+        // A file that is compressed on the fly has its sizes in the data descriptor, and zeros here.
         let size = if matches!(content, Content::Raw { .. }) { size } else { 0 };
         put_u16s(
             &mut record,
-            &[0x4b50, 0x0403, needed_version(content.needs_zip64()), flags, method, 0, EARLIEST_DATE],
+            &[PK, LOCAL_HEADER, needed_version(content.needs_zip64()), flags, method, 0, EARLIEST_DATE],
         );
         put_u32(&mut record, crc32);
         let sizes = if content.needs_zip64() { [IN_ZIP64_32, IN_ZIP64_32] } else { [compressed, size] };
@@ -132,49 +141,42 @@ impl Writer {
     /// written.
     pub fn trailer(&mut self, entry: &OpenFile, compressed: u64, crc32: u32) -> Vec<u8> {
         let mut record = Vec::new();
-        let long = entry.content.needs_zip64();
-        let (flags, method, known_crc32, known, size) = header_fields(&entry.name, entry.content);
-        let (crc32, compressed) = match entry.content {
-            Content::Raw { .. } => (known_crc32, known),
-            Content::Deflate { .. } => {
-                put_u16s(&mut record, &[0x4b50, 0x0807]);
-                put_u32(&mut record, crc32);
-                for number in [compressed, size] {
-                    if long {
-                        record.extend_from_slice(&number.to_le_bytes());
-                    } else {
-                        put_u32(&mut record, as_u32_field(number));
-                    }
+        let mut fields = header_fields(&entry.name, entry.content);
+
+        if let Content::Deflate { size } = entry.content {
+            fields.crc32 = crc32;
+            fields.compressed = compressed;
+
+            put_u16s(&mut record, &[PK, DATA_DESCRIPTOR]);
+            put_u32(&mut record, crc32);
+            for number in [compressed, size] {
+                if entry.content.needs_zip64() {
+                    record.extend_from_slice(&number.to_le_bytes());
+                } else {
+                    put_u32(&mut record, as_u32_field(number));
                 }
-                (crc32, compressed)
             }
-        };
-        self.offset += compressed + record.len() as u64;
-        self.add_to_directory(entry, flags, method, crc32, compressed, size);
+        }
+
+        self.offset += fields.compressed + record.len() as u64;
+        self.add_to_directory(entry, fields);
         record
     }
 
     /// Adds the record of a file to the central directory (section 4.3.12).
-    fn add_to_directory(
-        &mut self,
-        entry: &OpenFile,
-        flags: u16,
-        method: u16,
-        crc32: u32,
-        compressed: u64,
-        size: u64,
-    ) {
+    fn add_to_directory(&mut self, entry: &OpenFile, fields: FileFields) {
+        let FileFields { flags, method, crc32, compressed, size } = fields;
         let numbers = [size, compressed, entry.offset];
-        let long: Vec<u64> = numbers.into_iter().filter(|number| *number >= IN_ZIP64_32).collect();
+        let zip64_numbers: Vec<u64> = numbers.into_iter().filter(|number| *number >= IN_ZIP64_32).collect();
         let directory = &mut self.directory;
-        let needed = needed_version(entry.content.needs_zip64() || !long.is_empty());
-        // The number 3 stands for Unix, which makes the mode count.
+        let needed = needed_version(entry.content.needs_zip64() || !zip64_numbers.is_empty());
+        // The number 3 stands for Unix. Without it, readers ignore the mode.
         let made_by = 3 << 8 | needed;
-        put_u16s(directory, &[0x4b50, 0x0201, made_by, needed, flags, method, 0, EARLIEST_DATE]);
+        put_u16s(directory, &[PK, DIRECTORY_RECORD, made_by, needed, flags, method, 0, EARLIEST_DATE]);
         put_u32(directory, crc32);
         put_u32(directory, as_u32_field(compressed));
         put_u32(directory, as_u32_field(size));
-        let extra_len = if long.is_empty() { 0 } else { 4 + 8 * long.len() };
+        let extra_len = if zip64_numbers.is_empty() { 0 } else { 4 + 8 * zip64_numbers.len() };
         // `header` has checked that the length of the name fits into 16 bits.
         put_u16s(directory, &[as_u16_field(entry.name.len()), as_u16_field(extra_len), 0, 0, 0]);
         let permissions = entry.mode & 0o7777;
@@ -182,8 +184,8 @@ impl Writer {
         put_u32(directory, mode << 16);
         put_u32(directory, as_u32_field(entry.offset));
         directory.extend_from_slice(&entry.name);
-        if !long.is_empty() {
-            put_zip64_field(directory, &long);
+        if !zip64_numbers.is_empty() {
+            put_zip64_field(directory, &zip64_numbers);
         }
         self.entries += 1;
     }
@@ -195,7 +197,7 @@ impl Writer {
         let len = end.len() as u64;
         let entries = self.entries;
         if offset >= IN_ZIP64_32 || len >= IN_ZIP64_32 || entries >= IN_ZIP64_16 {
-            put_u16s(&mut end, &[0x4b50, 0x0606]);
+            put_u16s(&mut end, &[PK, ZIP64_END_RECORD]);
             end.extend_from_slice(&44_u64.to_le_bytes());
             put_u16s(&mut end, &[3 << 8 | needed_version(true), needed_version(true)]);
             put_u32(&mut end, 0);
@@ -203,13 +205,14 @@ impl Writer {
             for number in [entries as u64, entries as u64, len, offset] {
                 end.extend_from_slice(&number.to_le_bytes());
             }
-            put_u16s(&mut end, &[0x4b50, 0x0706]);
+
+            put_u16s(&mut end, &[PK, ZIP64_END_LOCATOR]);
             put_u32(&mut end, 0);
             end.extend_from_slice(&(offset + len).to_le_bytes());
             put_u32(&mut end, 1);
         }
         let count = as_u16_field(entries.min(IN_ZIP64_16));
-        put_u16s(&mut end, &[0x4b50, 0x0605, 0, 0, count, count]);
+        put_u16s(&mut end, &[PK, END_RECORD, 0, 0, count, count]);
         put_u32(&mut end, as_u32_field(len));
         put_u32(&mut end, as_u32_field(offset));
         put_u16s(&mut end, &[0]);
@@ -220,8 +223,8 @@ impl Writer {
 /// Returns the size of the archive in bytes. It is `None` if a file is compressed while the archive is
 /// written, since then nobody knows the size beforehand.
 pub fn size<S>(items: &[Item<S>]) -> Result<Option<u64>> {
-    let known = items.iter().all(|item| matches!(item.content, Content::Raw { .. }));
-    known.then(|| most(items)).transpose()
+    let is_known = items.iter().all(|item| matches!(item.content, Content::Raw { .. }));
+    if is_known { Ok(Some(most(items)?)) } else { Ok(None) }
 }
 
 /// Returns the largest size that the archive can have, in bytes.
@@ -252,23 +255,36 @@ pub fn fingerprint<'a, S>(items: &'a [Item<S>], tag: impl Fn(&'a S) -> &'a str) 
     hex::encode(hash.finalize())
 }
 
-/// Returns the flags, method, CRC-32, compressed size and size, as a header has them.
-fn header_fields(name: &[u8], content: Content) -> (u16, u16, u32, u64, u64) {
+/// The fields that the local header and the central directory both have for a file.
+#[derive(Clone, Copy)]
+struct FileFields {
+    flags: u16,
+    /// 0 means stored, and 8 means DEFLATE.
+    method: u16,
+    crc32: u32,
+    compressed: u64,
+    size: u64,
+}
+
+/// Returns the fields as they are known before the bytes of the file are written.
+fn header_fields(name: &[u8], content: Content) -> FileFields {
     // Bit 11 says that the name is UTF-8.
     let utf8 = if name.is_ascii() { 0 } else { 1 << 11 };
     match content {
         Content::Raw { deflated, crc32, compressed, size } => {
-            (utf8, if deflated { 8 } else { 0 }, crc32, compressed, size)
+            FileFields { flags: utf8, method: if deflated { 8 } else { 0 }, crc32, compressed, size }
         }
         // Bit 3 says that the CRC-32 and the sizes follow the bytes. The central directory repeats the flag
         // and has all numbers.
-        Content::Deflate { size } => (utf8 | 1 << 3, 8, 0, 0, size),
+        Content::Deflate { size } => {
+            FileFields { flags: utf8 | 1 << 3, method: 8, crc32: 0, compressed: 0, size }
+        }
     }
 }
 
 /// The version of the format that a reader needs: 2.0 for DEFLATE, 4.5 for zip64.
-const fn needed_version(long: bool) -> u16 {
-    if long { 45 } else { 20 }
+const fn needed_version(is_zip64: bool) -> u16 {
+    if is_zip64 { 45 } else { 20 }
 }
 
 fn put_u16s(record: &mut Vec<u8>, numbers: &[u16]) {

@@ -37,7 +37,7 @@ pub fn statements(policy: &Value) -> Vec<Value> {
     }
 }
 
-/// Returns a policy with all that `found` says, which also refuses requests without TLS. Returns `None` if it does so already.
+/// Returns the policy `found` with a statement added that refuses requests without TLS. Returns `None` if it has one already.
 pub fn with_tls_only(found: &Value, bucket_arn: &str) -> Option<Value> {
     let mut all = statements(found);
     let is_tls = |statement: &Value| {

@@ -40,8 +40,8 @@ pub type Address = (String, String);
 /// Lists the files that a stack needs published.
 ///
 /// `templates` are the canonical paths of the stack's template and of those of its nested stacks. They are
-/// read from the assembly and not published. `address` returns the bucket and the key that this run uses,
-/// given those in the manifest and the region there, if any.
+/// read from the assembly and not published. `address` gets the bucket, the key and the region of a destination
+/// in the manifest, and returns the bucket and the key that this run uses.
 ///
 /// Fails with `UnsupportedAsset` for files that a command would create, and with `InvalidAssembly` if two different files have the same destination.
 pub fn collect(
@@ -67,6 +67,7 @@ pub fn collect(
             for destination in file.destinations.values() {
                 let (bucket, key) =
                     address(&destination.bucket, &destination.key, destination.access.region.as_deref());
+                let role_account = destination.access.role.as_deref().and_then(account_of_role);
                 files.push(File {
                     id: id.clone(),
                     name: file.display_name.clone().unwrap_or_else(|| path.clone()),
@@ -74,12 +75,7 @@ pub fn collect(
                     packaging,
                     bucket,
                     key,
-                    role_account: destination
-                        .access
-                        .role
-                        .as_deref()
-                        .and_then(account_of_role)
-                        .map(str::to_owned),
+                    role_account: role_account.map(str::to_owned),
                 });
             }
         }
@@ -109,6 +105,7 @@ pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
     let mut positions: BTreeMap<(String, String), usize> = BTreeMap::new();
 
     for file in files {
+        // A new destination gets the position after the last file, so no earlier file is found for it.
         let position = positions.entry((file.bucket.clone(), file.key.clone())).or_insert(kept.len());
         let Some(earlier) = kept.get(*position) else {
             kept.push(file);
@@ -183,11 +180,11 @@ pub fn missing_storage(to: Destination<'_>, account: &str) -> Error {
 /// Creates the error for a destination to which AWS denies access. It says which permission is missing, and
 /// why this may be (requirement A31).
 ///
-/// `permission` is the permission that the call needs, such as `s3:PutObject`. `said` is the message of AWS,
+/// `permission` is the permission that the call needs, such as `s3:PutObject`. `aws_message` is the message of AWS,
 /// which may name another one, for example for the key that encrypts the bucket. `account` is the account of
 /// cdkd.
-pub fn denied(to: Destination<'_>, permission: &str, said: &str, account: &str) -> Error {
-    let permission = said
+pub fn denied(to: Destination<'_>, permission: &str, aws_message: &str, account: &str) -> Error {
+    let permission = aws_message
         .split_once("not authorized to perform: ")
         .and_then(|(_, rest)| rest.split_whitespace().next())
         .map_or(permission, |named_permission| named_permission.trim_end_matches('.'));

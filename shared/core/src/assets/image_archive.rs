@@ -22,13 +22,13 @@ use crate::error::{Code, Error, Result};
 /// The size of a header in a tar, and the unit to which the size of a file is rounded up.
 const BLOCK: u64 = 512;
 /// The size of the largest manifest that a registry accepts, in bytes.
-const MAX_DOCUMENT: u64 = 4 << 20;
+const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
 /// The most memory for all JSON documents of an archive, in bytes.
-const MAX_DOCUMENTS: usize = 16 << 20;
+const MAX_TOTAL_DOCUMENT_BYTES: usize = 16 << 20;
 /// How many files an archive may have. An image has at most 127 layers.
 const MAX_FILES: usize = 10_000;
 /// How many bytes of a file are needed to recognize its format.
-const BEGINNING: u64 = 4;
+const MAGIC_LENGTH: u64 = 4;
 /// How deep image indexes may be nested.
 const MAX_DEPTH: usize = 4;
 
@@ -116,7 +116,7 @@ impl Scan {
         match &self.next {
             Next::Header(at) => Some(*at..at + BLOCK),
             Next::Extension(_, range) => Some(range.clone()),
-            Next::Beginning(_, range) => Some(range.start..range.end.min(range.start + BEGINNING)),
+            Next::Beginning(_, range) => Some(range.start..range.end.min(range.start + MAGIC_LENGTH)),
             Next::Document(_, range, beginning) => Some(range.start + beginning.len() as u64..range.end),
             Next::Nothing => None,
         }
@@ -140,14 +140,14 @@ impl Scan {
             Next::Header(at) => self.read_header(at, bytes)?,
             Next::Extension(kind, range) => {
                 self.read_extension(kind, bytes)?;
-                Next::Header(end(&range))
+                Next::Header(next_header_offset(&range))
             }
             Next::Beginning(name, content) => {
                 let size = content.end - content.start;
-                if matches!(bytes.first(), Some(b'{' | b'[')) && size <= MAX_DOCUMENT {
+                if matches!(bytes.first(), Some(b'{' | b'[')) && size <= MAX_DOCUMENT_BYTES {
                     Next::Document(name, content, bytes.to_vec())
                 } else {
-                    let next = Next::Header(end(&content));
+                    let next = Next::Header(next_header_offset(&content));
                     let compression = Compression::detect(bytes);
                     self.insert(name, Entry::File(ArchivedFile { content, compression, document: None }))?;
                     next
@@ -156,12 +156,12 @@ impl Scan {
             Next::Document(name, content, mut document) => {
                 document.extend_from_slice(bytes);
                 self.documents += document.len();
-                if self.documents > MAX_DOCUMENTS {
+                if self.documents > MAX_TOTAL_DOCUMENT_BYTES {
                     return Err(too_large(&format!(
-                        "more than {MAX_DOCUMENTS} bytes of manifests and other metadata"
+                        "more than {MAX_TOTAL_DOCUMENT_BYTES} bytes of manifests and other metadata"
                     )));
                 }
-                let next = Next::Header(end(&content));
+                let next = Next::Header(next_header_offset(&content));
                 let file = ArchivedFile { content, compression: Compression::None, document: Some(document) };
                 self.insert(name, Entry::File(file))?;
                 next
@@ -185,14 +185,7 @@ impl Scan {
         }
         let unreadable = |_| damaged("is not a tar file");
         let header = Header::from_byte_slice(block);
-        let sum: u32 = (0..)
-            .zip(block)
-            .map(|(n, byte)| {
-                // The checksum itself counts as eight spaces.
-                if (148..156).contains(&n) { 32 } else { u32::from(*byte) }
-            })
-            .sum();
-        if header.cksum().map_err(unreadable)? != sum {
+        if header.cksum().map_err(unreadable)? != header_checksum(block) {
             return Err(damaged("is not a tar file"));
         }
 
@@ -207,7 +200,7 @@ impl Scan {
         let content = start..start.checked_add(size).ok_or_else(|| damaged("is not a tar file"))?;
 
         if is_extension {
-            if size > MAX_DOCUMENT {
+            if size > MAX_DOCUMENT_BYTES {
                 return Err(damaged("has a file name that is too long"));
             }
             return Ok(Next::Extension(kind, content));
@@ -224,13 +217,13 @@ impl Scan {
             let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
             let target = normalized(if kind.is_symlink() { folder } else { "" }, &target);
             self.insert(name, Entry::Link(target))?;
-            return Ok(Next::Header(end(&content)));
+            return Ok(Next::Header(next_header_offset(&content)));
         }
 
         if kind.is_file() || kind.is_contiguous() {
             return Ok(Next::Beginning(name, content));
         }
-        Ok(Next::Header(end(&content)))
+        Ok(Next::Header(next_header_offset(&content)))
     }
 
     fn read_extension(&mut self, kind: EntryType, content: &[u8]) -> Result<()> {
@@ -257,6 +250,7 @@ impl Scan {
         Ok(())
     }
 
+    /// Finds a file by its name, and follows links.
     fn file(&self, name: &str) -> Option<&ArchivedFile> {
         let mut name = normalized("", name);
         // A chain of links that does not end leads to nothing.
@@ -269,6 +263,7 @@ impl Scan {
         None
     }
 
+    /// Returns the bytes and the parsed content of a JSON document, or `None` if the archive lacks it.
     fn document(&self, name: &str) -> Result<Option<(&[u8], Value)>> {
         let Some(bytes) = self.file(name).and_then(|file| file.document.as_deref()) else { return Ok(None) };
         let document = serde_json::from_slice(bytes)
@@ -285,21 +280,21 @@ impl Scan {
             let manifests = index["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
             // Images that are not for the platform of the machine may be missing.
             for descriptor in manifests.iter().rev() {
-                if let Some(manifest) = self.described(descriptor, 0)? {
+                if let Some(manifest) = self.oci_manifest(descriptor, 0)? {
                     return Ok(manifest);
                 }
             }
         } else if let Some((_, images)) = self.document("manifest.json")?
             && let Some(image) = images.as_array().and_then(|images| images.last())
         {
-            return self.declared(image);
+            return self.docker_manifest(image);
         }
         Err(damaged("has no image"))
     }
 
     /// Returns the manifest of an OCI layout to which a descriptor refers, or `None` if it is not in the archive.
-    fn described(&self, descriptor: &Value, depth: usize) -> Result<Option<Manifest>> {
-        let Some((bytes, document)) = self.document(&path_of(descriptor))? else { return Ok(None) };
+    fn oci_manifest(&self, descriptor: &Value, depth: usize) -> Result<Option<Manifest>> {
+        let Some((bytes, document)) = self.document(&blob_path(descriptor))? else { return Ok(None) };
         if depth > MAX_DEPTH {
             return Err(damaged("has indexes within indexes"));
         }
@@ -307,10 +302,12 @@ impl Scan {
         let media_type =
             media_type.iter().find_map(|candidate| candidate.as_str()).unwrap_or_default().to_owned();
         let original = Some(bytes.to_vec());
+
+        // The document is an index of manifests, usually one for each platform.
         if let Some(children) = document["manifests"].as_array() {
             let mut found = Vec::new();
             for (position, child) in children.iter().enumerate() {
-                if let Some(manifest) = self.described(child, depth + 1)? {
+                if let Some(manifest) = self.oci_manifest(child, depth + 1)? {
                     found.push((position, manifest));
                 }
             }
@@ -325,6 +322,8 @@ impl Scan {
             let parts = Parts::Children(found);
             return Ok(Some(Manifest { media_type, document, original, parts }));
         }
+
+        // The document is the manifest of one image.
         let layers = document["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
         let blobs = std::iter::once(&document["config"]).chain(layers).map(|part| self.blob(part));
         let Some(blobs) = blobs.collect::<Result<Option<Vec<Blob>>>>()? else {
@@ -335,14 +334,14 @@ impl Scan {
 
     /// Returns the blob of an OCI layout to which a descriptor refers, or `None` if it is not in the archive.
     fn blob(&self, descriptor: &Value) -> Result<Option<Blob>> {
-        let Some(file) = self.file(&path_of(descriptor)) else { return Ok(None) };
+        let Some(file) = self.file(&blob_path(descriptor)) else { return Ok(None) };
         let media_type = descriptor["mediaType"].as_str().unwrap_or_default();
         let is_plain_layer =
             media_type.rsplit('.').next() == Some("tar") && file.compression == Compression::None;
         if descriptor["size"].as_u64() != Some(file.content.end - file.content.start) {
             return Err(damaged(&format!(
                 "has `{}` with another size than its manifest states",
-                path_of(descriptor)
+                blob_path(descriptor)
             )));
         }
         let digest = descriptor["digest"].as_str().map(str::to_owned);
@@ -355,7 +354,7 @@ impl Scan {
     }
 
     /// Returns the manifest for an image in `manifest.json`.
-    fn declared(&self, image: &Value) -> Result<Manifest> {
+    fn docker_manifest(&self, image: &Value) -> Result<Manifest> {
         let file = |name: &Value| {
             let name = name.as_str().unwrap_or_default();
             self.file(name)
@@ -461,12 +460,12 @@ impl Manifest {
             }
             Parts::Children(children) => {
                 let listed = document["manifests"].as_array().cloned().unwrap_or_default();
-                let kept = children.iter().zip(published).filter_map(|((position, _), part)| {
-                    let mut descriptor = listed.get(*position)?.clone();
+                let mut kept = Vec::new();
+                for ((position, _), part) in children.iter().zip(published) {
+                    let Some(mut descriptor) = listed.get(*position).cloned() else { continue };
                     update(&mut descriptor, part, None);
-                    Some(descriptor)
-                });
-                let kept: Vec<Value> = kept.collect();
+                    kept.push(descriptor);
+                }
                 is_changed |= kept.len() != listed.len();
                 document["manifests"] = kept.into();
             }
@@ -483,18 +482,29 @@ pub fn digest(bytes: &[u8]) -> String {
     format!("sha256:{}", Digest::compute(bytes))
 }
 
+/// Returns the sum of the bytes of a tar header. The field for the checksum itself counts as eight spaces.
+fn header_checksum(block: &[u8]) -> u32 {
+    const CHECKSUM_FIELD: Range<usize> = 148..156;
+
+    let mut sum = 0;
+    for (offset, byte) in block.iter().enumerate() {
+        sum += u32::from(if CHECKSUM_FIELD.contains(&offset) { b' ' } else { *byte });
+    }
+    sum
+}
+
 /// Whether a manifest in an index is an image that runs, and not an attestation about one.
 fn is_image(descriptor: &Value) -> bool {
     descriptor["platform"]["os"] != "unknown"
 }
 
 /// Returns the path at which an OCI layout has the content of a descriptor.
-fn path_of(descriptor: &Value) -> String {
+fn blob_path(descriptor: &Value) -> String {
     format!("blobs/{}", descriptor["digest"].as_str().unwrap_or_default().replacen(':', "/", 1))
 }
 
-/// Returns where the file after this one begins.
-fn end(content: &Range<u64>) -> u64 {
+/// Returns the offset of the header that follows this content.
+fn next_header_offset(content: &Range<u64>) -> u64 {
     content.start + (content.end - content.start).div_ceil(BLOCK) * BLOCK
 }
 

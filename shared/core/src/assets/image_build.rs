@@ -1,9 +1,10 @@
 //! This module translates the build of an image, as the asset manifest describes it, for the image builder: the CodeBuild
 //! project of the installation, which runs `docker buildx build`.
 //!
-//! What only the developer's machine has, such as files of secrets and SSH keys, is refused. A cache there is not used,
-//! because a cache never changes the image.
+//! A build that needs something of the developer's machine, such as a file with a secret or an SSH key, is refused. A cache on that
+//! machine is only ignored, because a cache never changes the image.
 
+use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::images::Image;
@@ -56,6 +57,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
             "let the Dockerfile log in with a build secret instead",
         );
     }
+
     let mut arguments: Vec<String> =
         ["--push", "--provenance=false", "--progress=plain", "--tag", reference].map(str::to_owned).into();
     let mut option = |name: &str, value: &str| arguments.extend([name.to_owned(), value.to_owned()]);
@@ -93,6 +95,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
             );
         }
     }
+
     let mut secrets = Vec::new();
     for (id, value) in &build.secrets {
         match secret(value) {
@@ -108,44 +111,62 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
             ),
         }
     }
-    if build.cache_disabled {
-        arguments.push("--no-cache".to_owned());
-    } else {
-        let own = own_cache(image, build, cache);
-        let from = if build.cache_from.is_empty() { std::slice::from_ref(&own.0) } else { &build.cache_from };
-        let to = build.cache_to.as_ref().unwrap_or(&own.1);
-        for (name, cache) in from.iter().map(|source| ("--cache-from", source)).chain([("--cache-to", to)]) {
-            if cache.kind == REMOTE_CACHE {
-                let parameters = cache.params.iter().map(|(name, value)| format!(",{name}={value}"));
-                arguments.extend([
-                    name.to_owned(),
-                    format!("type={}{}", cache.kind, parameters.collect::<String>()),
-                ]);
-            }
-        }
-    }
+
+    arguments.extend(cache_arguments(image, build, cache));
     arguments.push(".".to_owned());
+
     Error::all(errors)?;
     // Several platforms are built on the processor of the first one.
     let is_arm = build.platform.as_deref().is_some_and(|platform| platform.starts_with("linux/arm"));
     Ok(BuildInput { arguments, secrets, is_arm })
 }
 
-/// Returns the cache from which the layers of an earlier version come, and that to which those of this version go. Both
-/// are the same image in the cache repository, whose tag stands for the asset and not for its content.
-fn own_cache(image: &Image, build: &ImageBuild, repository: &str) -> (ImageCache, ImageCache) {
+/// Returns the arguments about caches. Unless the app names its own, the build reads and writes one image in the cache `repository`.
+/// The tag of that image stands for the asset and not for its content, so each version reuses the layers of the one before.
+fn cache_arguments(image: &Image, build: &ImageBuild, repository: &str) -> Vec<String> {
+    if build.cache_disabled {
+        return vec!["--no-cache".to_owned()];
+    }
+
     let identity: Value = json!([image.title, build.target, build.platform]);
     let reference = format!("{repository}:{}", Digest::compute(identity.to_string().as_bytes()));
-    let cache = |parameters: &[(&str, &str)]| {
-        let reference = ("ref", reference.as_str());
-        let parameters = std::iter::once(&reference).chain(parameters);
-        let params = parameters.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        ImageCache { kind: "registry".to_owned(), params }
-    };
+    let default_from = [registry_cache(&reference, &[])];
     // ECR stores a cache only in the form of an image.
-    let to =
-        [("mode", "max"), ("image-manifest", "true"), ("oci-mediatypes", "true"), ("ignore-error", "true")];
-    (cache(&[]), cache(&to))
+    let default_to = registry_cache(
+        &reference,
+        &[("mode", "max"), ("image-manifest", "true"), ("oci-mediatypes", "true"), ("ignore-error", "true")],
+    );
+
+    let sources =
+        if build.cache_from.is_empty() { default_from.as_slice() } else { build.cache_from.as_slice() };
+    let mut arguments = Vec::new();
+    for source in sources {
+        add_cache_option(&mut arguments, "--cache-from", source);
+    }
+    add_cache_option(&mut arguments, "--cache-to", build.cache_to.as_ref().unwrap_or(&default_to));
+    arguments
+}
+
+fn registry_cache(reference: &str, parameters: &[(&str, &str)]) -> ImageCache {
+    let mut params = IndexMap::from([("ref".to_owned(), reference.to_owned())]);
+    for (name, value) in parameters {
+        params.insert((*name).to_owned(), (*value).to_owned());
+    }
+    ImageCache { kind: "registry".to_owned(), params }
+}
+
+/// Adds an option such as `--cache-from type=registry,ref=…`, unless the image builder cannot use that kind of cache.
+fn add_cache_option(arguments: &mut Vec<String>, option: &str, cache: &ImageCache) {
+    if cache.kind != REMOTE_CACHE {
+        return;
+    }
+
+    let mut fields = vec![format!("type={}", cache.kind)];
+    for (name, value) in &cache.params {
+        fields.push(format!("{name}={value}"));
+    }
+    arguments.push(option.to_owned());
+    arguments.push(fields.join(","));
 }
 
 /// Returns a build secret in the form of CodeBuild, or `None` if it is no reference to a secret that the image builder may

@@ -71,7 +71,7 @@ pub fn collect_images(
     redirections: &AssetRedirections,
 ) -> Result<Vec<Image>> {
     let assets = manifests.iter().flat_map(|manifest| &manifest.images);
-    let images = assets.map(|(id, asset)| images_of(stack, id, asset, redirections));
+    let images = assets.map(|(id, asset)| images_for_asset(stack, id, asset, redirections));
     let images = Error::collect(images)
         .map_err(|error| error.location(&TemplateLocation::stack(stack.stack.as_str())))?;
     Ok(merge_images(images.into_iter().flatten()))
@@ -84,7 +84,8 @@ pub(crate) fn merge_images(images: impl IntoIterator<Item = Image>) -> Vec<Image
     images.into_iter().filter(|image| published.insert((image.region.clone(), image.name.clone()))).collect()
 }
 
-fn images_of(
+/// Returns one [`Image`] for each destination of an asset.
+fn images_for_asset(
     stack: &RecordKey,
     id: &str,
     asset: &ImageAsset,
@@ -105,6 +106,7 @@ fn images_of(
         .detail("asset", title));
     }
 
+    // All names under which the image may be in a registry: those in the manifest, and those after the redirection.
     let mut names: Vec<(Region, ImageName)> = Vec::new();
     let mut images = Vec::new();
     for to in asset.destinations.values() {

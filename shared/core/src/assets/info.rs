@@ -30,7 +30,7 @@ pub struct StorageInfo {
 
 impl StorageInfo {
     /// # Errors
-    /// Returns `InternalError` if the response has another form. It must not pass for an empty installation.
+    /// Returns `InternalError` if the response has another form, so that it is not mistaken for an empty installation.
     pub fn read(response: &Value) -> Result<Self> {
         serde_json::from_str(&response.to_string()).map_err(|error| {
             Error::new(

@@ -1,5 +1,5 @@
-//! The marker of a region says that assets are published to storage of cdkd's own there, and names the bucket
-//! and the repository.
+//! The marker of a region is a JSON document in the state bucket, such as `cdkd-bootstrap/eu-west-1.json`. It says that assets are
+//! published to cdkd's own storage in that region, and names the bucket and the repository.
 //!
 //! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why there is a marker. The rules for names come
 //! from "General purpose bucket naming rules" in the Amazon S3 User Guide and from `CreateRepository` in the
@@ -148,32 +148,37 @@ pub fn choose_storage(
     account: &Account,
     region: &Region,
 ) -> Result<Storage> {
-    let known = marker.map(|marker| &marker.storage);
-    let choose =
-        |field: &str, requested: Option<&str>, known: Option<&str>, default: String| match (requested, known)
-        {
-            (Some(requested), Some(known)) if requested != known => Err(Error::new(
-                Code::InvalidInput,
-                format!(
-                    "the assets of {region} are in `{known}` already, so `{requested}` cannot be used \
+    let in_marker = marker.map(|marker| &marker.storage);
+    let choose = |field: &str, requested: Option<&str>, in_marker: Option<&str>, default: String| match (
+        requested, in_marker,
+    ) {
+        (Some(requested), Some(in_marker)) if requested != in_marker => Err(Error::new(
+            Code::InvalidInput,
+            format!(
+                "the assets of {region} are in `{in_marker}` already, so `{requested}` cannot be used \
                      (`{field}`)"
-                ),
-            )
-            .hint(format!(
-                "leave the name out; to change it, first delete the region's asset storage with {}",
-                NextCommand::destroy_bootstrap(region.as_str())
-            ))),
-            (_, Some(known)) => Ok(known.to_owned()),
-            (Some(requested), None) => Ok(requested.to_owned()),
-            (None, None) => Ok(default),
-        };
+            ),
+        )
+        .hint(format!(
+            "leave the name out; to change it, first delete the region's asset storage with {}",
+            NextCommand::destroy_bootstrap(region.as_str())
+        ))),
+        (_, Some(in_marker)) => Ok(in_marker.to_owned()),
+        (Some(requested), None) => Ok(requested.to_owned()),
+        (None, None) => Ok(default),
+    };
     let default = default_storage(account, region);
     let storage = Storage {
-        bucket: choose("assetBucket", bucket, known.map(|storage| storage.bucket.as_str()), default.bucket)?,
+        bucket: choose(
+            "assetBucket",
+            bucket,
+            in_marker.map(|storage| storage.bucket.as_str()),
+            default.bucket,
+        )?,
         repository: choose(
             "containerRepo",
             repository,
-            known.map(|storage| storage.repository.as_str()),
+            in_marker.map(|storage| storage.repository.as_str()),
             default.repository,
         )?,
     };
@@ -208,14 +213,14 @@ fn check_names(storage: &Storage) -> Result<()> {
 }
 
 fn is_bucket_name(name: &str) -> bool {
-    let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_letter_or_digit = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
     let bytes = name.as_bytes();
     let is_ip_address =
         name.split('.').count() == 4 && name.split('.').all(|part| part.parse::<u8>().is_ok());
     (3..=63).contains(&bytes.len())
-        && bytes.iter().all(|c| fits(*c) || *c == b'-' || *c == b'.')
-        && bytes.first().is_some_and(|c| fits(*c))
-        && bytes.last().is_some_and(|c| fits(*c))
+        && bytes.iter().all(|c| is_letter_or_digit(*c) || *c == b'-' || *c == b'.')
+        && bytes.first().is_some_and(|c| is_letter_or_digit(*c))
+        && bytes.last().is_some_and(|c| is_letter_or_digit(*c))
         && !name.contains("..")
         && !is_ip_address
         && !["xn--", "sthree-", "amzn-s3-demo-"].iter().any(|prefix| name.starts_with(prefix))
@@ -225,8 +230,8 @@ fn is_bucket_name(name: &str) -> bool {
 }
 
 fn is_repository_name(name: &str) -> bool {
-    let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_word = |word: &str| !word.is_empty() && word.bytes().all(fits);
+    let is_letter_or_digit = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(is_letter_or_digit);
     (2..=256).contains(&name.len()) && name.split(['/', '-', '_', '.']).all(is_word)
 }
 

@@ -4,6 +4,9 @@
 //! The characters before and after a name decide whether it is complete: `….backup` and `my-…` are other
 //! buckets. If a neighbouring text is not known yet, it counts as a part of the name (requirements A2, A4).
 //!
+//! With the old bucket `B`, `s3://B/<hash of an asset>.zip` and `arn:aws:s3:::B/*` are redirected. `s3://B/report.csv` is kept, because
+//! no asset has that key.
+//!
 //! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
 
 use std::borrow::Cow;
@@ -12,17 +15,17 @@ use std::ops::Range;
 
 use super::table::{Redirection, StorageKind};
 
-/// The text that comes directly before or after another text.
+/// The text that comes directly before or after the text that is searched.
 #[derive(Clone, Debug)]
 pub(super) struct Neighbour<'e> {
     /// The part of it that is known.
     pub text: Cow<'e, str>,
-    /// Whether the known part is followed by unknown text, on the side that is away from the other text.
+    /// Whether unknown text lies beyond the known part, seen from the text that is searched.
     pub continues_unknown: bool,
 }
 
 impl Neighbour<'_> {
-    /// There is nothing: the other text ends here.
+    /// The text that is searched has nothing on this side.
     pub const NOTHING: Neighbour<'static> = Neighbour { text: Cow::Borrowed(""), continues_unknown: false };
     /// There is something, but nothing is known about it.
     pub const UNKNOWN: Neighbour<'static> = Neighbour { text: Cow::Borrowed(""), continues_unknown: true };
@@ -121,6 +124,7 @@ fn name_may_end_before(text: &str, continues_unknown: bool) -> bool {
             Some(first) => !is_name_character(first),
         };
     };
+    // After a dot, the name ends only if the dot ends a sentence or begins the host name of S3 or ECR.
     match rest.chars().next() {
         None => !continues_unknown,
         Some(next) => {
@@ -157,12 +161,12 @@ fn key_or_tag(kind: StorageKind, text: &str, continues_unknown: bool) -> Option<
     };
     // A dot at the end is the end of a sentence.
     let key = key.trim_end_matches('.');
-    let unknown = match rest.chars().next() {
+    let is_incomplete = match rest.chars().next() {
         None => continues_unknown,
         // These characters begin wildcards and variables of shells and templates.
         Some(next) => "*?${<".contains(next) && !(next == '?' && is_query(rest)),
     };
-    (!key.is_empty() && !unknown).then_some(key)
+    (!key.is_empty() && !is_incomplete).then_some(key)
 }
 
 fn split_at_or_end(text: &str, at: Option<usize>) -> (&str, &str) {

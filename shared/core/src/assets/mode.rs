@@ -22,8 +22,8 @@ pub const CDK_JSON: &str = "cdk.json";
 ///
 /// Fails with `InvalidAssembly` if the file is not JSON or the value is not a boolean.
 pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> {
-    if let Some(said) = option {
-        return Ok(said);
+    if let Some(setting) = option {
+        return Ok(setting);
     }
     let Some(bytes) = cdk_json else { return Ok(false) };
     let invalid_file = |problem: &str| {
@@ -34,10 +34,10 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
         serde_json::from_slice(&to_utf8(bytes.to_vec())).map_err(|_| invalid_file("is not JSON"))?;
     match &file["context"]["cdkd"]["useCdkBootstrapAssets"] {
         Value::Null => Ok(false),
-        Value::Bool(said) => Ok(*said),
+        Value::Bool(setting) => Ok(*setting),
         // `cdk synth -c` writes the value as text.
-        Value::String(said) if said == "true" => Ok(true),
-        Value::String(said) if said == "false" => Ok(false),
+        Value::String(setting) if setting == "true" => Ok(true),
+        Value::String(setting) if setting == "false" => Ok(false),
         _ => Err(invalid_file("has a value for `context.cdkd.useCdkBootstrapAssets` that is not a boolean")),
     }
 }
@@ -55,34 +55,39 @@ pub fn gc_notice(region: &Region) -> String {
 /// Returns the notice for an adopted stack whose resources refer to the storage of `cdk bootstrap`, in a region that has
 /// storage of cdkd's own. `templates` are those of the stack and its nested stacks.
 pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t [u8]>) -> Option<String> {
-    let of_template = |template: Value| -> usize {
-        let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-        resources.map(|resource| references(&resource["Properties"])).sum()
-    };
-    let count: usize =
-        templates.filter_map(|template| serde_json::from_slice(template).ok()).map(of_template).sum();
-    (count > 0).then(|| {
-        format!(
-            "{key} has {} to the storage of `cdk bootstrap`, where `cdk gc` no longer sees that the \
-             assets are in use. A deploy moves them to cdkd's storage, so deploy it before anybody runs \
-             `cdk gc`",
-            several(count, "reference")
-        )
-    })
+    let mut count = 0;
+    for template in templates {
+        let Ok(template) = serde_json::from_slice::<Value>(template) else { continue };
+        for resource in template["Resources"].as_object().into_iter().flat_map(Map::values) {
+            count += count_references(&resource["Properties"]);
+        }
+    }
+    if count == 0 {
+        return None;
+    }
+
+    Some(format!(
+        "{key} has {} to the storage of `cdk bootstrap`, where `cdk gc` no longer sees that the \
+         assets are in use. A deploy moves them to cdkd's storage, so deploy it before anybody runs \
+         `cdk gc`",
+        several(count, "reference")
+    ))
 }
 
-/// Counts the texts that name storage of `cdk bootstrap`. cdkd does not use the address of a nested stack's template.
-fn references(value: &Value) -> usize {
+/// Counts the texts that name storage of `cdk bootstrap`. A `TemplateURL` is skipped, because cdkd does not use it.
+fn count_references(value: &Value) -> usize {
     let begins_storage = |rest: &str| {
         let qualifier = rest.split_once("-assets-").map(|(start, _)| start.trim_end_matches("-container"));
         qualifier.is_some_and(is_qualifier)
     };
     match value {
         Value::String(text) => usize::from(text.split("cdk-").skip(1).any(begins_storage)),
-        Value::Array(items) => items.iter().map(references).sum(),
-        Value::Object(fields) => {
-            fields.iter().filter(|(name, _)| *name != "TemplateURL").map(|(_, field)| references(field)).sum()
-        }
+        Value::Array(items) => items.iter().map(count_references).sum(),
+        Value::Object(fields) => fields
+            .iter()
+            .filter(|(name, _)| *name != "TemplateURL")
+            .map(|(_, field)| count_references(field))
+            .sum(),
         _ => 0,
     }
 }

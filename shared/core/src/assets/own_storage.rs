@@ -1,7 +1,8 @@
-//! Finds the buckets and repositories of an app's own from which deployed resources take their assets.
+//! Finds the buckets and repositories that an app has chosen for its assets, by searching the records of deployed resources. The
+//! default storage of `cdk bootstrap` and of cdkd is left out.
 //!
-//! An upgrade allows publishing to them (requirement U5). Only a reference with the hash of an asset counts, so that a bucket which
-//! merely holds data does not become writable.
+//! An upgrade allows publishing to them (requirement U5). A bucket counts only if it is named together with the hash of an asset, as in
+//! `{"S3Bucket": "my-assets", "S3Key": "<hash>.zip"}`, so that a bucket which merely holds data does not become writable.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use serde_json::Value;
 use super::table::{StorageKind, bootstrap_environment};
 
 /// How the names begin that `cdkd-bootstrap` gives by default.
-const OF_CDKD: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
+const CDKD_PREFIXES: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
 
 /// Returns the names of such storage in the JSON of a record of any version.
 pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
@@ -18,32 +19,43 @@ pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
     for state in record["resources"].as_object().into_iter().flat_map(|states| states.values()) {
         collect(&state["properties"], account, &mut found);
     }
-    let is_own = |(kind, name): &(StorageKind, &str)| {
-        // A comma or a star would mean more than one name in `AssetStorage`.
-        !name.is_empty()
-            && name
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._/".contains(&byte))
-            && bootstrap_environment(*kind, name).is_none()
-            && !OF_CDKD.iter().any(|prefix| name.starts_with(prefix))
-    };
-    found.into_iter().filter(is_own).map(|(_, name)| name.to_owned()).collect()
+
+    let mut names = BTreeSet::new();
+    for (kind, name) in found {
+        let is_default = bootstrap_environment(kind, name).is_some()
+            || CDKD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if is_single_name(name) && !is_default {
+            names.insert(name.to_owned());
+        }
+    }
+    names
 }
 
+/// Whether a text means exactly one bucket or repository in the parameter `AssetStorage`, where a comma or a star would mean several.
+fn is_single_name(name: &str) -> bool {
+    !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._/".contains(&byte))
+}
+
+/// Adds the storage that a value names together with the hash of an asset, in a URL or in a pair of properties.
 fn collect<'v>(value: &'v Value, account: &str, found: &mut Vec<(StorageKind, &'v str)>) {
     match value {
         Value::String(text) => {
             let words = text.split(|letter: char| letter.is_whitespace() || "\"'=,".contains(letter));
-            found.extend(words.filter_map(|word| in_address(word, account)));
+            found.extend(words.filter_map(|word| storage_in_address(word, account)));
         }
         Value::Array(items) => items.iter().for_each(|item| collect(item, account, found)),
         Value::Object(fields) => {
             for (name, field) in fields {
-                if fields.iter().any(|(other, key)| is_key_of(other, name) && texts(key).any(has_hash)) {
-                    found
-                        .extend(texts(field).map(|bucket| {
-                            (StorageKind::Bucket, bucket.rsplit(':').next().unwrap_or(bucket))
-                        }));
+                let is_beside_asset_key =
+                    fields.iter().any(|(other, key)| is_key_of(other, name) && texts(key).any(has_hash));
+                if is_beside_asset_key {
+                    for bucket in texts(field) {
+                        // The bucket may be given as an ARN.
+                        found.push((StorageKind::Bucket, bucket.rsplit(':').next().unwrap_or(bucket)));
+                    }
                 }
                 collect(field, account, found);
             }
@@ -71,7 +83,7 @@ fn has_hash(text: &str) -> bool {
 }
 
 /// Returns the storage in the address of a file asset or an image asset.
-fn in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
+fn storage_in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
     let (host, path) = rest.split_once('/').filter(|(_, path)| has_hash(path))?;
     match scheme {

@@ -14,10 +14,10 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// The part of a SHA-256 that is remembered. It is long enough that nobody finds another text with the same.
-const HASH: usize = 16;
+/// How many bytes of a SHA-256 are stored. They are enough that nobody can find another text with the same hash.
+const HASH_BYTES: usize = 16;
 
-type Hash = [u8; HASH];
+type Hash = [u8; HASH_BYTES];
 
 /// What is known about an asset before it is uploaded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,14 +34,14 @@ pub struct AssetToPublish {
 /// The assets that cdkd has published to a bucket or a repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishedAssets {
-    /// By the hash of the key or tag of an asset, the hash of what it was and of its `ETag` or digest.
+    /// Maps the hash of an asset's key or tag to the hash of its [`AssetToPublish`] together with its `ETag` or digest.
     assets: BTreeMap<Hash, Hash>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
     version: u32,
-    /// The hashes of all assets in Base64, each followed by that of its content.
+    /// The pairs of hashes in [`PublishedAssets`], concatenated and in Base64.
     assets: String,
 }
 
@@ -53,18 +53,18 @@ impl PublishedAssets {
         format!("published/{storage}.json")
     }
 
-    /// Reads the document. Returns nothing if it is invalid, because it only saves uploads.
+    /// Reads the document. An invalid one counts as empty, which only causes more uploads.
     pub fn parse(body: &[u8]) -> Self {
         let stored = serde_json::from_slice::<Stored>(body).ok().filter(|stored| stored.version == VERSION);
         let bytes = stored.and_then(|stored| STANDARD_NO_PAD.decode(stored.assets).ok()).unwrap_or_default();
-        let (hashes, _) = bytes.as_chunks::<HASH>();
+        let (hashes, _) = bytes.as_chunks::<HASH_BYTES>();
         let (pairs, _) = hashes.as_chunks::<2>();
-        Self { assets: pairs.iter().map(|[name, content]| (*name, *content)).collect() }
+        Self { assets: pairs.iter().map(|[name, content_hash]| (*name, *content_hash)).collect() }
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
         let bytes: Vec<u8> =
-            self.assets.iter().flat_map(|(name, content)| [*name, *content]).flatten().collect();
+            self.assets.iter().flat_map(|(name, content_hash)| [*name, *content_hash]).flatten().collect();
         let stored = Stored { version: VERSION, assets: STANDARD_NO_PAD.encode(bytes) };
         serde_json::to_vec(&stored).unwrap_or_default()
     }
@@ -76,7 +76,7 @@ impl PublishedAssets {
     /// Whether the object or image with this `ETag` or digest is the one that cdkd has published for the asset. `name` is the
     /// key of the object, or the tag of the image.
     pub fn has(&self, name: &str, tag: &str, asset: &AssetToPublish) -> bool {
-        self.assets.get(&hash(&[name])) == Some(&content(tag, asset))
+        self.assets.get(&hash(&[name])) == Some(&content_hash(tag, asset))
     }
 
     /// Whether cdkd has published an asset with this name.
@@ -86,7 +86,7 @@ impl PublishedAssets {
 
     /// Remembers an asset with the `ETag` or digest that it got.
     pub fn insert(&mut self, name: &str, tag: &str, asset: &AssetToPublish) {
-        self.assets.insert(hash(&[name]), content(tag, asset));
+        self.assets.insert(hash(&[name]), content_hash(tag, asset));
     }
 
     /// Adds the assets that were published later.
@@ -102,13 +102,14 @@ impl PublishedAssets {
     }
 }
 
-fn content(tag: &str, asset: &AssetToPublish) -> Hash {
+fn content_hash(tag: &str, asset: &AssetToPublish) -> Hash {
     let number = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
     let size = number(asset.size);
     let crc32 = number(asset.crc32.map(u64::from));
     hash(&[tag.trim_matches('"'), &size, &crc32, asset.source.as_deref().unwrap_or_default()])
 }
 
+/// Hashes a list of texts. Each is preceded by its length, so that different lists have different hashes.
 fn hash(texts: &[&str]) -> Hash {
     let mut hash = Sha256::new();
     for text in texts {
@@ -116,7 +117,7 @@ fn hash(texts: &[&str]) -> Hash {
         hash.update(text);
     }
     let mut short = Hash::default();
-    short.copy_from_slice(hash.finalize().get(..HASH).unwrap_or(&[0; HASH]));
+    short.copy_from_slice(hash.finalize().get(..HASH_BYTES).unwrap_or(&[0; HASH_BYTES]));
     short
 }
 

@@ -27,22 +27,25 @@ pub struct Span {
 /// range that is longer than a window has a group of its own, and the caller fetches it in pieces.
 pub fn spans(ranges: &[(u64, u64)]) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
+    // How many bytes of the last span are needed.
     let mut needed = 0_u64;
-    for (n, (offset, len)) in ranges.iter().copied().enumerate() {
+    for (index, (offset, len)) in ranges.iter().copied().enumerate() {
         if let Some(last) = spans.last_mut() {
             let start = last.offset.min(offset);
             let end = (last.offset + last.len).max(offset.saturating_add(len));
-            let sum = needed.saturating_add(len);
-            let gaps = (n + 1 - last.items.start) as u64 * MAX_GAP;
-            if end - start <= WINDOW && end - start <= (2 * sum).max(sum + gaps) {
+            let needed_if_joined = needed.saturating_add(len);
+            let allowed_gaps = (index + 1 - last.items.start) as u64 * MAX_GAP;
+            if end - start <= WINDOW
+                && end - start <= (2 * needed_if_joined).max(needed_if_joined + allowed_gaps)
+            {
                 last.offset = start;
                 last.len = end - start;
-                last.items.end = n + 1;
-                needed = sum;
+                last.items.end = index + 1;
+                needed = needed_if_joined;
                 continue;
             }
         }
-        spans.push(Span { items: n..n + 1, offset, len });
+        spans.push(Span { items: index..index + 1, offset, len });
         needed = len;
     }
     spans

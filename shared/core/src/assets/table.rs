@@ -1,6 +1,8 @@
 //! This module maps the names of the asset storage in a manifest to those of the storage in which cdkd
 //! publishes the assets. Publishing, the rewrite of templates and the audit of values all use the same
-//! [`AssetRedirections`], so they cannot disagree.
+//! [`AssetRedirections`], so they cannot disagree. The *audit* checks that no evaluated value still has an old name.
+//!
+//! For example, `cdk-hnb659fds-assets-123456789012-eu-west-1` becomes `cdkd-assets-123456789012-eu-west-1`. Keys and tags stay.
 //!
 //! Only storage that `cdk gc` may clear is redirected: buckets and repositories of this account and region
 //! whose names `cdk bootstrap` creates by default, with any qualifier. Names that a user has chosen stay as
@@ -83,12 +85,16 @@ pub type Keys = Rc<BTreeSet<String>>;
 /// Returns the object keys and image tags of all assets in these manifests.
 pub fn keys<'m>(manifests: impl IntoIterator<Item = &'m AssetManifest>, here: DeployTarget<'_>) -> Keys {
     let placeholders = Placeholders::for_target(here);
-    let keys = manifests.into_iter().flat_map(|manifest| {
-        let files = manifest.files.values().flat_map(|asset| asset.destinations.values().map(|to| &to.key));
-        let images = manifest.images.values().flat_map(|asset| asset.destinations.values().map(|to| &to.tag));
-        files.chain(images)
-    });
-    Rc::new(keys.map(|key| placeholders.fill(key)).collect())
+    let mut keys = BTreeSet::new();
+    for manifest in manifests {
+        for file in manifest.files.values() {
+            keys.extend(file.destinations.values().map(|to| placeholders.fill(&to.key)));
+        }
+        for image in manifest.images.values() {
+            keys.extend(image.destinations.values().map(|to| placeholders.fill(&to.tag)));
+        }
+    }
+    Rc::new(keys)
 }
 
 /// The values that replace the placeholders of an asset manifest.
@@ -164,7 +170,7 @@ impl AssetRedirections {
                     StorageKind::Bucket => &storage.bucket,
                     StorageKind::Repository => &storage.repository,
                 };
-                if redirections.iter().all(|known| (known.kind, &known.from) != (kind, &from)) {
+                if redirections.iter().all(|entry| (entry.kind, &entry.from) != (kind, &from)) {
                     redirections.push(Redirection { kind, from, to: to.clone() });
                 }
             }
@@ -179,7 +185,7 @@ impl AssetRedirections {
 
     /// Whether the stack publishes an asset to storage that `cdk bootstrap` creates by default.
     pub fn is_needed(manifests: &[AssetManifest], here: DeployTarget<'_>) -> bool {
-        bootstrap_destinations(manifests, &Placeholders::for_target(here)).next().is_some()
+        !bootstrap_destinations(manifests, &Placeholders::for_target(here)).is_empty()
     }
 
     /// Whether the table redirects nothing.
@@ -212,8 +218,8 @@ impl AssetRedirections {
         let is_here =
             self.placeholders.as_ref().is_none_or(|placeholders| is_in_own_region(placeholders, region));
         let redirection =
-            self.redirections.iter().find(|known| is_here && known.kind == kind && known.from == name);
-        redirection.map_or(name, |known| known.to.clone())
+            self.redirections.iter().find(|entry| is_here && entry.kind == kind && entry.from == name);
+        redirection.map_or(name, |entry| entry.to.clone())
     }
 
     pub(super) fn known_assets(&self) -> KnownAssets<'_> {
@@ -265,7 +271,7 @@ impl AssetRedirections {
         before: &Neighbour<'_>,
         text: &str,
         after: &Neighbour<'_>,
-        mut each: impl FnMut(Range<usize>, Action<'t>),
+        mut visit: impl FnMut(Range<usize>, Action<'t>),
     ) {
         let Some(common_ending) = self.common_ending() else { return };
         let mut end = 0;
@@ -273,11 +279,11 @@ impl AssetRedirections {
             end += at + common_ending.needle().len();
             let head = text.as_bytes().get(..end).unwrap_or_default();
             // One name may end with another one. Then the characters before it decide which of them is meant.
-            for known in self.redirections.iter().filter(|known| head.ends_with(known.from.as_bytes())) {
-                let range = end - known.from.len()..end;
-                if let Some(action) = decide(&self.known_assets(), known, before, text, after, range.clone())
+            for entry in self.redirections.iter().filter(|entry| head.ends_with(entry.from.as_bytes())) {
+                let range = end - entry.from.len()..end;
+                if let Some(action) = decide(&self.known_assets(), entry, before, text, after, range.clone())
                 {
-                    each(range, action);
+                    visit(range, action);
                 }
             }
         }
@@ -289,11 +295,11 @@ impl AssetRedirections {
             return None;
         }
         let mut moved = value.clone();
-        let mut any = false;
+        let mut is_changed = false;
         edit_strings(&mut moved, &mut |text| {
-            any |= !self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_| ()).is_empty();
+            is_changed |= !self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_| ()).is_empty();
         });
-        any.then_some(moved)
+        is_changed.then_some(moved)
     }
 
     /// Replaces the names of the old storage in a text. Returns the ranges at which they were, and the
@@ -307,14 +313,14 @@ impl AssetRedirections {
     ) -> Vec<(Range<usize>, usize)> {
         let mut found = Vec::new();
         self.occurrences(before, text, after, |range, action| match action {
-            Action::Redirect(known) => found.push((range, known)),
+            Action::Redirect(entry) => found.push((range, entry)),
             Action::Keep(reference) => keep(reference),
         });
         // Replacing from the end keeps the ranges of earlier names valid.
-        for (range, known) in found.iter().rev() {
-            text.replace_range(range.clone(), &known.to);
+        for (range, entry) in found.iter().rev() {
+            text.replace_range(range.clone(), &entry.to);
         }
-        found.into_iter().map(|(range, known)| (range, known.to.len())).collect()
+        found.into_iter().map(|(range, entry)| (range, entry.to.len())).collect()
     }
 }
 
@@ -354,34 +360,38 @@ impl<'v> Audit<'v> {
     /// Adds a finding for each name of the old storage that a text should no longer have.
     fn check_text(&mut self, text: &str) {
         self.table.occurrences(&Neighbour::NOTHING, text, &Neighbour::NOTHING, |_, action| {
-            let Action::Redirect(known) = action else { return };
+            let Action::Redirect(entry) = action else { return };
             let path = self.path.iter().map(|segment| match segment {
                 Segment::Key(key) => (*key).to_owned(),
                 Segment::Index(index) => index.to_string(),
             });
-            self.found.push(Finding { path: path.collect(), from: known.from.clone(), to: known.to.clone() });
+            self.found.push(Finding { path: path.collect(), from: entry.from.clone(), to: entry.to.clone() });
         });
     }
 }
 
 /// Returns the names of destinations that are redirected, with their placeholders replaced.
-fn bootstrap_destinations<'m>(
-    manifests: &'m [AssetManifest],
-    placeholders: &'m Placeholders,
-) -> impl Iterator<Item = (StorageKind, String)> + use<'m> {
-    let names = manifests.iter().flat_map(|manifest| {
-        let files = manifest.files.values().flat_map(|file| file.destinations.values());
-        let files = files.map(|to| (StorageKind::Bucket, to.bucket.as_str(), to.access.region.as_deref()));
-        let images = manifest.images.values().flat_map(|image| image.destinations.values());
-        files.chain(
-            images.map(|to| (StorageKind::Repository, to.repository.as_str(), to.access.region.as_deref())),
-        )
-    });
-    names.filter_map(|(kind, name, region)| {
+fn bootstrap_destinations(
+    manifests: &[AssetManifest],
+    placeholders: &Placeholders,
+) -> Vec<(StorageKind, String)> {
+    let mut destinations = Vec::new();
+    let mut add = |kind: StorageKind, name: &str, region: Option<&str>| {
         let name = placeholders.fill(name);
-        (is_in_own_region(placeholders, region) && is_bootstrap_default(kind, &name, placeholders))
-            .then_some((kind, name))
-    })
+        if is_in_own_region(placeholders, region) && is_bootstrap_default(kind, &name, placeholders) {
+            destinations.push((kind, name));
+        }
+    };
+
+    for manifest in manifests {
+        for to in manifest.files.values().flat_map(|file| file.destinations.values()) {
+            add(StorageKind::Bucket, &to.bucket, to.access.region.as_deref());
+        }
+        for to in manifest.images.values().flat_map(|image| image.destinations.values()) {
+            add(StorageKind::Repository, &to.repository, to.access.region.as_deref());
+        }
+    }
+    destinations
 }
 
 /// Whether a destination is in the region of the stack. The case of the name does not matter (requirement A15).

@@ -29,7 +29,7 @@ enum Node<T> {
 #[derive(Clone, Debug)]
 pub struct FileTree<T> {
     nodes: BTreeMap<String, Node<T>>,
-    /// The links and folders themselves. The path of a folder ends with a slash.
+    /// The archive's entries for the links and folders themselves, which only an image build needs. The path of a folder ends with a slash.
     entries: BTreeMap<String, T>,
 }
 
@@ -160,26 +160,40 @@ impl<T> FileTree<T> {
     /// commands of the build in `infra/template.yaml` make them again.
     pub fn context_below(&self, folder: &str) -> Vec<(String, &T)> {
         let below = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-        let files = self.nodes.iter().filter_map(|(path, node)| match node {
-            Node::File(file) => Some((path.strip_prefix(&below)?.to_owned(), file)),
-            Node::Link(_) => None,
-        });
-        let is_empty = |folder: &str| {
-            let mut inside = self.entries.range(format!("{folder}/")..).skip(1);
-            !self.is_folder(folder) && inside.next().is_none_or(|(path, _)| !is_within(path, folder))
-        };
-        let others = self.entries.iter().filter_map(|(path, entry)| {
-            let name = path.strip_prefix(&below)?;
-            let name = match path.strip_suffix('/') {
-                Some(folder) if is_empty(folder) => format!("folders/{}", name.strip_suffix('/')?),
-                Some(_) => return None,
-                None => format!("links/{name}"),
-            };
-            Some((format!(".cdkd-restore/{name}"), entry))
-        });
-        files.chain(others).collect()
+
+        let mut context = Vec::new();
+        for (path, node) in &self.nodes {
+            if let Node::File(file) = node
+                && let Some(name) = path.strip_prefix(&below)
+            {
+                context.push((name.to_owned(), file));
+            }
+        }
+
+        for (path, entry) in &self.entries {
+            let Some(name) = path.strip_prefix(&below) else { continue };
+            match path.strip_suffix('/') {
+                None => context.push((format!(".cdkd-restore/links/{name}"), entry)),
+                Some(folder) => {
+                    if self.is_empty_folder(folder)
+                        && let Some(name) = name.strip_suffix('/')
+                    {
+                        context.push((format!(".cdkd-restore/folders/{name}"), entry));
+                    }
+                }
+            }
+        }
+        context
     }
 
+    /// Whether a folder that has an entry contains no file, link or other folder.
+    fn is_empty_folder(&self, folder: &str) -> bool {
+        // The first entry of the range is that of the folder itself.
+        let mut inside = self.entries.range(format!("{folder}/")..).skip(1);
+        !self.is_folder(folder) && inside.next().is_none_or(|(path, _)| !is_within(path, folder))
+    }
+
+    /// Whether any file or link lies below a path.
     fn is_folder(&self, path: &str) -> bool {
         let below = format!("{path}/");
         self.nodes.range(below.clone()..).next().is_some_and(|(path, _)| path.starts_with(&below))

@@ -1,8 +1,9 @@
 //! Features of resources that only CloudFormation has: what an `UpdatePolicy` asks for, such as rolling updates and traffic
 //! shifting by `CodeDeploy`, signals of instances, and the macros with which AWS rotates secrets.
 //!
-//! Such a resource gets a single-resource stack ([`crate::provider::single_resource_stack`]). Its attributes then stand among its
-//! properties, so that their references count, and a change of them is a change of the resource.
+//! Such a resource is deployed in a single-resource stack ([`crate::provider::single_resource_stack`]). The attributes that it needs
+//! there, such as `UpdatePolicy`, are copied into its properties. So their references become dependencies, and a changed attribute is
+//! planned like a changed property. For example, an Auto Scaling group with a rolling update gets the property `UpdatePolicy`.
 //!
 //! Source: AWS CloudFormation Template Reference, "`UpdatePolicy` attribute", "`CreationPolicy` attribute", "cfn-signal",
 //! "`AWS::Serverless` transform", "`AWS::SecretsManager` transform".
@@ -20,14 +21,14 @@ use crate::resource_types::{self, facts};
 pub use crate::resource_types::APPLICATION;
 pub(crate) use crate::resource_types::WAIT_CONDITION;
 
-/// The attributes that stand among the properties.
+/// The attributes that may be copied into the properties of a resource.
 pub(crate) const ATTRIBUTES: [&str; 4] = ["CreationPolicy", "Metadata", TRANSFORM, "UpdatePolicy"];
 
 /// The section of a template that declares its macros. Among the properties of a resource, it names the macro that the resource needs.
 pub const TRANSFORM: &str = "Transform";
 
-/// The field in the section `Metadata` of a template that says that CloudFormation has deployed it. The record then gets what
-/// CloudFormation has made of these attributes, and the next deploy carries them out.
+/// The field in the `Metadata` of a template that marks it as deployed by CloudFormation. The policies of such a template are dropped
+/// ([`remove_attributes`]). So the record does not have them, and the next deploy adds them as a change.
 pub(crate) const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
 
 /// The property with the name of the stack, if instances have to know it.
@@ -36,7 +37,7 @@ pub(crate) const STACK_NAME: &str = "StackName";
 /// How the names of single-resource stacks begin. The role of the function may only change stacks with such names.
 pub(crate) const STACK_PREFIX: &str = "cdkd-resource-";
 
-/// Whether resources of a type can have such attributes.
+/// Whether resources of this type can have any of the [`ATTRIBUTES`] among their properties.
 pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     facts.cloudformation.acts_on_any_policy
@@ -46,13 +47,14 @@ pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
         || facts.cloudformation.needed_macro.is_some()
 }
 
+/// Returns each property that needs a macro, with the prefix that the names of all versions of the macro share.
 fn macros() -> impl Iterator<Item = (&'static str, &'static str)> {
     resource_types::all().filter_map(|facts| facts.cloudformation.needed_macro)
 }
 
 /// Whether only a macro can carry out a property.
 pub(crate) fn is_for_macro(property: &str) -> bool {
-    macros().any(|(known, _)| known == property)
+    macros().any(|(macro_property, _)| macro_property == property)
 }
 
 /// Whether a single-resource stack can have a macro.
@@ -60,7 +62,7 @@ pub(crate) fn is_supported_macro(name: &str) -> bool {
     macros().any(|(_, prefix)| name.starts_with(prefix))
 }
 
-/// Returns the property for which a resource needs a macro, and how the names of its versions begin.
+/// Returns the property because of which a resource needs a macro, and the prefix of the macro's name, such as `AWS::SecretsManager-`.
 pub(super) fn needed_macro(
     type_name: &ResourceType,
     properties: &Value,
@@ -70,11 +72,13 @@ pub(super) fn needed_macro(
 
 /// Returns the logical id of a resource for which a macro makes a nested stack.
 pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
-    let mut resources = template["Resources"].as_object().into_iter().flatten();
-    let is_made = |resource: &Value| {
-        needed_macro(&resource["Type"].as_str().unwrap_or_default().into(), &resource["Properties"]).is_some()
-    };
-    resources.find(|(_, resource)| is_made(resource)).map(|(logical_id, _)| logical_id.as_str())
+    for (logical_id, resource) in template["Resources"].as_object()? {
+        let type_name = resource["Type"].as_str().unwrap_or_default().into();
+        if needed_macro(&type_name, &resource["Properties"]).is_some() {
+            return Some(logical_id);
+        }
+    }
+    None
 }
 
 /// Returns the property for which a resource needs a macro that its template does not have, and the name of the macro to declare.
@@ -95,8 +99,14 @@ pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
 
 /// Whether cdkd does what a part of an `UpdatePolicy` or a `CreationPolicy` says.
 pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> bool {
-    // This keeps an update from resetting the size of a group. cdkd sends only what has changed in the template.
-    part == "AutoScalingScheduledAction" || resource.properties[attribute].get(part).is_some()
+    // `AutoScalingScheduledAction` keeps an update from resetting the size of a group. cdkd never resets it, because it sends only what
+    // has changed in the template.
+    if part == "AutoScalingScheduledAction" {
+        return true;
+    }
+
+    // `copy_attributes_into_properties` has already copied the policies that a single-resource stack will carry out.
+    resource.properties[attribute].get(part).is_some()
 }
 
 /// Removes the attributes from resources that CloudFormation has created.
@@ -107,7 +117,7 @@ pub(super) fn remove_attributes(resources: &mut IndexMap<LogicalId, Resource>) {
     }
 }
 
-/// Writes the macro that a resource needs among its properties. `macros` are those of the template.
+/// Gives each resource that needs a macro the property `Transform` with the macro's name. `macros` are those that the template declares.
 pub(super) fn note_macros(resources: &mut IndexMap<LogicalId, Resource>, macros: &[String]) {
     for resource in resources.values_mut() {
         let Some((_, prefix)) = needed_macro(&resource.type_name, &resource.properties) else { continue };
@@ -117,15 +127,17 @@ pub(super) fn note_macros(resources: &mut IndexMap<LogicalId, Resource>, macros:
     }
 }
 
-/// Moves the attributes that only CloudFormation carries out to the properties. `stack` is the name of the stack.
-pub(super) fn move_attributes(resources: &mut IndexMap<LogicalId, Resource>, stack: &str) {
-    let known_to_instances = instances::prepare(resources, stack);
+/// Copies the attributes that only CloudFormation carries out into the properties. `stack` is the name of the stack.
+pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId, Resource>, stack: &str) {
+    let used_by_instances = instances::redirect_to_single_resource_stacks(resources, stack);
     for (id, resource) in resources {
-        let is_known = known_to_instances.contains(id);
-        if !is_known && !has_update_by_cloudformation(resource) {
+        let is_used_by_instances = used_by_instances.contains(id);
+        if !is_used_by_instances && !has_cloudformation_only_policy(resource) {
             continue;
         }
-        if is_known {
+
+        // Scripts on the instances contain the name of the single-resource stack, so that name has to be known in advance.
+        if is_used_by_instances {
             let name = json!([STACK_PREFIX, { "Ref": "AWS::StackName" }, format!("-{id}")]);
             resource.properties[STACK_NAME] = json!({ "Fn::Join": ["", name] });
             resource.properties["Metadata"] = instances::configuration(resource).into();
@@ -140,10 +152,13 @@ pub(super) fn move_attributes(resources: &mut IndexMap<LogicalId, Resource>, sta
     }
 }
 
-fn has_update_by_cloudformation(resource: &Resource) -> bool {
-    let has_any = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
-    let facts = facts(&resource.type_name);
-    facts.cloudformation.acts_on_any_policy
-        && (has_any(&resource.update_policy) || has_any(&resource.creation_policy))
-        || facts.cloudformation.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
+/// Whether a resource has a policy that only CloudFormation can carry out.
+fn has_cloudformation_only_policy(resource: &Resource) -> bool {
+    let is_set = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
+    let features = &facts(&resource.type_name).cloudformation;
+
+    if features.acts_on_any_policy && (is_set(&resource.update_policy) || is_set(&resource.creation_policy)) {
+        return true;
+    }
+    features.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
 }

@@ -1,4 +1,13 @@
-//! Templates that cdkd gives to CloudFormation.
+//! Edits the templates that cdkd gives to CloudFormation, above all in an adoption.
+//!
+//! Before an adoption deletes a stack of CloudFormation, it updates the stack so that all resources are retained ([`retained`]). Each
+//! edit saves what it replaces in the `Metadata` of the template, so [`original`] can revert it from the template alone:
+//!
+//! | edit | saved in |
+//! |---|---|
+//! | both policies of a resource become `Retain` | `cdkd:adopted` of the resource |
+//! | an output gets a literal value | `cdkd:expressions` |
+//! | the stack policy and the termination protection change | `cdkd:protection` |
 
 pub mod macros;
 pub mod pins;
@@ -15,7 +24,7 @@ pub const LONGEST_BODY: usize = 51_200;
 
 /// The metadata that has the original policies of a resource while CloudFormation retains it. Besides, CloudFormation may ignore
 /// an update that changes only policies.
-const MARK: &str = "cdkd:adopted";
+const ORIGINAL_POLICIES: &str = "cdkd:adopted";
 /// The metadata that has the expressions of outputs, as texts, while these have literal values.
 const EXPRESSIONS: &str = "cdkd:expressions";
 /// The metadata that has the [`StackProtection`] from before an adoption.
@@ -50,12 +59,12 @@ pub fn is_retained(template: &Value) -> bool {
 /// Whether an adoption has given CloudFormation this template.
 pub fn is_being_adopted(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-    resources.any(|resource| resource["Metadata"][MARK].is_object())
+    resources.any(|resource| resource["Metadata"][ORIGINAL_POLICIES].is_object())
 }
 
-/// Whether a change set for a template lists a property although its value stays the same. `cause` is what it names as the reason.
+/// Whether a change set lists a property although its value stays the same. `cause` is the change set's reason for listing it.
 pub fn is_no_change(template: &Value, logical_id: &str, property: &str, cause: Option<&str>) -> bool {
-    // A question mark may stand for a lost letter, and that change would hide behind the other.
+    // CloudFormation returns letters outside ASCII as question marks. Deploying those would be a real change, whatever the cause.
     let may_be_garbled = template["Resources"][logical_id]["Properties"][property].to_string().contains('?');
     let has_harmless_cause = cause.is_some_and(|cause| pins::is_harmless(template, cause));
     has_harmless_cause && !may_be_garbled || macros::is_new_address(template, logical_id, property)
@@ -104,12 +113,16 @@ pub fn retained(template: &Value) -> Value {
         if id == probes::SECRET {
             continue;
         }
-        if !resource["Metadata"][MARK].is_object() {
+        if !resource["Metadata"][ORIGINAL_POLICIES].is_object() {
             // CloudFormation refuses templates with `null` (Amazon EventBridge User Guide, "Using null values in AWS
-            // CloudFormation templates").
-            let policies =
-                POLICIES.iter().filter_map(|name| Some(((*name).into(), resource.get(name)?.clone())));
-            resource["Metadata"][MARK] = Value::Object(policies.collect());
+            // CloudFormation templates"). So a policy that is not set is left out.
+            let mut policies = Map::new();
+            for name in POLICIES {
+                if let Some(policy) = resource.get(name) {
+                    policies.insert(name.to_owned(), policy.clone());
+                }
+            }
+            resource["Metadata"][ORIGINAL_POLICIES] = Value::Object(policies);
         }
         for policy in POLICIES {
             resource[policy] = json!("Retain");
@@ -131,24 +144,28 @@ pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'
     template
 }
 
-/// Returns the template from which an adoption has made this one. Its [pins] stay, because resources may change without them.
+/// Reverts the edits of an adoption. The [pins] stay, because resources might change without them.
 pub fn original(template: &Value) -> Value {
     let mut template = probes::without(template);
     take_metadata(&mut template, PROTECTION);
+
     let expressions = take_metadata(&mut template, EXPRESSIONS);
     for (name, text) in expressions.as_object().into_iter().flatten() {
         template["Outputs"][name]["Value"] =
             text.as_str().and_then(|text| text.parse().ok()).unwrap_or_default();
     }
+
     for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         let Some(resource) = resource.as_object_mut() else { continue };
         let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { continue };
-        let Some(Value::Object(own)) = metadata.shift_remove(MARK) else { continue };
+        let Some(Value::Object(original_policies)) = metadata.shift_remove(ORIGINAL_POLICIES) else {
+            continue;
+        };
         if metadata.is_empty() {
             resource.shift_remove("Metadata");
         }
         for policy in POLICIES {
-            match own.get(policy) {
+            match original_policies.get(policy) {
                 Some(value) => drop(resource.insert(policy.to_owned(), value.clone())),
                 None => drop(resource.shift_remove(policy)),
             }

@@ -44,7 +44,7 @@ pub enum LookupResult {
 /// The results that are known, and the lookups that are still open.
 #[derive(Clone, Debug, Default)]
 pub struct Lookups {
-    known: RefCell<BTreeMap<Lookup, LookupResult>>,
+    answers: RefCell<BTreeMap<Lookup, LookupResult>>,
     asked: RefCell<BTreeSet<Lookup>>,
     /// The SSM parameters that do not exist yet. It is `None` if all of them have to exist.
     missing: Option<RefCell<BTreeSet<Lookup>>>,
@@ -60,16 +60,16 @@ impl Lookups {
 
     /// Returns the result if it is known, and otherwise remembers the lookup.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
-        let known = self.known.borrow().get(&lookup).cloned();
-        if known.is_none() && !self.is_missing(&lookup) {
+        let answers = self.answers.borrow().get(&lookup).cloned();
+        if answers.is_none() && !self.is_missing(&lookup) {
             self.asked.borrow_mut().insert(lookup);
         }
-        known
+        answers
     }
 
     /// Whether a lookup has a result, or is known to have none.
     pub fn has(&self, lookup: &Lookup) -> bool {
-        self.known.borrow().contains_key(lookup) || self.is_missing(lookup)
+        self.answers.borrow().contains_key(lookup) || self.is_missing(lookup)
     }
 
     /// Whether a lookup will have a result only after earlier stacks are deployed.
@@ -77,7 +77,7 @@ impl Lookups {
         self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(lookup))
     }
 
-    /// Notes that an SSM parameter does not exist. Returns false if it has to.
+    /// Notes that an SSM parameter does not exist. Returns false if these lookups allow no missing parameters.
     pub fn note_missing(&self, lookup: &Lookup) -> bool {
         let Some(missing) = &self.missing else { return false };
         missing.borrow_mut().insert(lookup.clone());
@@ -100,17 +100,17 @@ impl Lookups {
 
     /// Whether a result depends on resources, which a deploy may change.
     pub fn reads_resources(&self) -> bool {
-        self.known.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
+        self.answers.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
 
-    /// Whether an SSM parameter was asked for that a stack could write. None writes those of AWS and of `cdk bootstrap`.
+    /// Whether an SSM parameter was asked for that a stack could write. No stack writes the parameters of AWS and of `cdk bootstrap`.
     pub fn reads_writable_parameters(&self) -> bool {
         let is_writable = |lookup: &Lookup| {
             let (Lookup::Token(text) | Lookup::Parameter(text)) = lookup else { return false };
             let name = text.trim_start_matches("{{resolve:ssm:");
             !name.starts_with("/aws/service/") && !name.starts_with("/cdk-bootstrap/")
         };
-        self.known.borrow().keys().any(is_writable)
+        self.answers.borrow().keys().any(is_writable)
             || self.missing.as_ref().is_some_and(|missing| missing.borrow().iter().any(is_writable))
     }
 
@@ -121,12 +121,12 @@ impl Lookups {
 
     /// Adds results.
     pub fn extend(&self, found: impl IntoIterator<Item = (Lookup, LookupResult)>) {
-        self.known.borrow_mut().extend(found);
+        self.answers.borrow_mut().extend(found);
     }
 }
 
-/// What a plan keeps of the lookups: later steps evaluate with the same results. What only `Rules` ask is
-/// left out: they are checked once, before anything is deployed.
+/// The results that a plan stores, so that later steps evaluate with the same ones. Lookups that only `Rules` make are left out,
+/// because rules are checked once, before anything is deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookupResults {
     tokens: BTreeMap<String, LookupResult>,
@@ -147,7 +147,7 @@ impl LookupResults {
 impl From<&Lookups> for LookupResults {
     fn from(lookups: &Lookups) -> Self {
         let mut results = Self::default();
-        for (lookup, result) in lookups.known.borrow().iter() {
+        for (lookup, result) in lookups.answers.borrow().iter() {
             let (part, name) = match lookup {
                 Lookup::Token(name) => (&mut results.tokens, name),
                 Lookup::Parameter(name) => (&mut results.parameters, name),
@@ -162,13 +162,17 @@ impl From<&Lookups> for LookupResults {
 
 impl From<LookupResults> for Lookups {
     fn from(results: LookupResults) -> Self {
-        let of = |part: BTreeMap<String, LookupResult>, kind: fn(String) -> Lookup| {
-            part.into_iter().map(move |(name, result)| (kind(name), result))
-        };
-        let known = of(results.tokens, Lookup::Token)
-            .chain(of(results.parameters, Lookup::Parameter))
-            .chain(of(results.zones, Lookup::Zones));
-        Self { known: RefCell::new(known.collect()), ..Self::default() }
+        let mut answers = BTreeMap::new();
+        for (token, result) in results.tokens {
+            answers.insert(Lookup::Token(token), result);
+        }
+        for (name, result) in results.parameters {
+            answers.insert(Lookup::Parameter(name), result);
+        }
+        for (region, result) in results.zones {
+            answers.insert(Lookup::Zones(region), result);
+        }
+        Self { answers: RefCell::new(answers), ..Self::default() }
     }
 }
 

@@ -94,12 +94,17 @@ impl Template {
 
     /// Whether the template refers to a parameter outside of the section `Rules`.
     pub fn uses_parameter(&self, parameter: &str) -> bool {
-        let outputs = self
-            .outputs
-            .values()
-            .flat_map(|output| std::iter::once(&output.value).chain(&output.export_name));
-        let resources = self.resources.values().map(|resource| &resource.properties);
-        resources.chain(outputs).chain(self.conditions.values()).any(|value| mentions(value, parameter))
+        let mut expressions = Vec::new();
+        for resource in self.resources.values() {
+            expressions.push(&resource.properties);
+        }
+        for output in self.outputs.values() {
+            expressions.push(&output.value);
+            expressions.extend(&output.export_name);
+        }
+        expressions.extend(self.conditions.values());
+
+        expressions.into_iter().any(|expression| mentions(expression, parameter))
     }
 
     /// Whether a condition refers to a parameter.
@@ -118,8 +123,8 @@ impl Template {
     }
 }
 
-/// Whether an expression may refer to a parameter. Any string may be a name or the argument of an `Fn::Sub`, and one that only looks
-/// like it does no harm.
+/// Whether an expression may refer to a parameter. Each string is treated as a possible name and as a possible argument of `Fn::Sub`.
+/// So the answer can be true by mistake, which does no harm.
 fn mentions(expression: &Value, parameter: &str) -> bool {
     strings(expression).into_iter().any(|text| {
         text == parameter

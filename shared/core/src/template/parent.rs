@@ -1,4 +1,6 @@
-//! Evaluates what a template says about its nested stacks, before their own templates are known.
+//! Evaluates the `TemplateURL` and the `Parameters` of the nested stacks in a template, before their templates are known.
+//!
+//! The URL says which template to fetch, and the macros of that template need its parameters.
 
 use indexmap::IndexMap;
 use serde_json::json;
@@ -16,7 +18,7 @@ use crate::value::Node;
 
 const URL: &str = "TemplateURL";
 
-/// A template without macros, with the values that are known before the deploy.
+/// The template of a parent stack after its macros have run, with the values that are known before the deploy.
 pub struct Parent<'a> {
     template: Template,
     parameters: BoundParameters,

@@ -1,4 +1,6 @@
-//! Evaluates as much of a template as is known. What a deploy would refuse is an unknown value here.
+//! Evaluates as much of a template as is known, for callers that must not fail, such as those that run before the macros.
+//!
+//! An expression for which a deploy would report an error evaluates to an unknown value here.
 
 use serde_json::{Map, Value};
 
@@ -9,18 +11,24 @@ use super::{BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope,
 use crate::error::TemplateLocation;
 use crate::value::{Node, Reason};
 
+/// Returns the value of an expression that cannot be evaluated yet.
 pub fn unknown() -> Node {
     Node::Unknown(Reason::Other("known after the deploy".to_owned()))
 }
 
 /// Binds the parameters that have a value. The others evaluate to unknown values.
 pub(crate) fn known_parameters(template: &Template, sources: &ParameterSources) -> BoundParameters {
-    let declared = template.parameters.iter().filter(|(_, parameter)| !parameter.is_fetched());
-    let values = declared.filter_map(|(name, parameter)| {
-        let (_, value) = choose_value(name, parameter, sources).ok()?;
-        Some((name.clone(), value))
-    });
-    BoundParameters { values: values.collect(), ..BoundParameters::default() }
+    let mut bound = BoundParameters::default();
+    for (name, parameter) in &template.parameters {
+        // The given value of a parameter of an SSM type is only the name of the SSM parameter.
+        if parameter.is_fetched() {
+            continue;
+        }
+        if let Ok((_, value)) = choose_value(name, parameter, sources) {
+            bound.values.insert(name.clone(), value);
+        }
+    }
+    bound
 }
 
 /// Returns a document with its loops expanded, also if its macros have not run yet. `bind` gives the parameters their values.
@@ -34,10 +42,13 @@ pub(crate) fn without_loops(
     if !any_map(document, &has_loop) {
         return None;
     }
+
+    // Only these sections are parsed, because the others may be incomplete without their macros.
     let mut declarations = document.clone();
     declarations.retain(|section, _| ["Mappings", "Parameters"].contains(&section.as_str()));
     let template =
         Template::parse(Value::Object(declarations).to_string().as_bytes(), &pseudo.stack_name).ok()?;
+
     let mut expanded = document.clone();
     template.expand_loops(&mut expanded, &bind(&template), pseudo).ok()?;
     Some(expanded.into())

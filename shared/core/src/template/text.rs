@@ -13,7 +13,8 @@ use crate::value::{Piece, Text};
 /// Builds a string and remembers which parts of it are written in the template.
 #[derive(Default)]
 pub(super) struct TextBuilder {
-    done: Text,
+    /// The pieces that come before `plain`.
+    finished: Text,
     /// The plain text since the last piece that is not plain.
     plain: String,
     /// The ranges of `plain` that are written in the template, in order.
@@ -38,7 +39,7 @@ impl TextBuilder {
                 Piece::Plain(plain) => self.plain.push_str(plain),
                 other => {
                     self.flush();
-                    self.done.push(other.clone());
+                    self.finished.push(other.clone());
                 }
             }
         }
@@ -46,22 +47,22 @@ impl TextBuilder {
 
     pub fn finish(mut self) -> Text {
         self.flush();
-        self.done
+        self.finished
     }
 
-    /// Moves the collected plain text to `done` and splits it at its dynamic references.
+    /// Moves the collected plain text to `finished` and splits it at its dynamic references.
     fn flush(&mut self) {
         let plain = std::mem::take(&mut self.plain);
         let from_template = std::mem::take(&mut self.from_template);
         // Most strings have no dynamic reference. They are moved without a copy.
         if !plain.as_bytes().contains(&b'{') || !plain.contains(HEAD) {
-            self.done.push(Piece::Plain(plain));
+            self.finished.push(Piece::Plain(plain));
             return;
         }
         let is_from_template = |part: Range<usize>| {
             from_template.iter().any(|range| range.start <= part.start && part.end <= range.end)
         };
-        self.done.append(dynamic_reference::pieces_with(&plain, |token| {
+        self.finished.append(dynamic_reference::pieces_with(&plain, |token| {
             let Range { start, end } = token.range;
             let is_reference =
                 is_from_template(start..start + HEAD.len()) && is_from_template(end - TAIL.len()..end);

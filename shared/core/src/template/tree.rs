@@ -79,7 +79,7 @@ impl ValueSources<'static> {
     }
 }
 
-/// What an evaluation has to know of assets that were redirected to another storage.
+/// Gives an evaluation access to the old and new locations of assets that were redirected to another storage.
 pub trait MovedAssets {
     /// Refuses a value that still refers to the old location of a redirected asset, where the asset may not
     /// exist. An unknown part of a value is checked when it is known (requirement A28).
@@ -115,7 +115,7 @@ pub struct StackTree<'t> {
     /// The stack and the output behind each name that the tree exports. It is empty until all stacks are
     /// open.
     exports: IndexMap<ExportName, Export>,
-    /// How many imports within the tree are being evaluated, each for the value of the one before.
+    /// How deeply imports within the tree are nested at the moment: the value of an export may itself import another export.
     depth: Cell<usize>,
 }
 
@@ -212,13 +212,13 @@ impl<'t> StackTree<'t> {
                 stack_id: stack_id(&path),
                 ..self.root.pseudo.clone()
             };
-            let decided =
+            let evaluated =
                 self.bind(&path, &nested.template, ValueSources::before(imports)).and_then(|bound| {
                     let template = nested.template.expand(&bound, &pseudo)?;
                     let conditions = conditions(&template, &bound, &pseudo)?;
                     Ok((template, conditions))
                 });
-            match decided {
+            match evaluated {
                 Ok((template, conditions)) => {
                     let stack = OpenedStack { key, template, nested: &nested.nested, pseudo, conditions };
                     opened.push((path, stack));
@@ -267,38 +267,41 @@ impl<'t> StackTree<'t> {
 
     /// Returns the parameters of the stack at a path. Those of a nested stack get the values that its parent
     /// passes.
-    pub fn parameters(&self, path: &StackPath, known: ValueSources<'_>) -> Result<BoundParameters> {
+    pub fn parameters(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<BoundParameters> {
         if path.is_root() {
             return Ok(self.root.parameters.clone());
         }
-        self.bind(path, &self.stack(path)?.template, known)
+        self.bind(path, &self.stack(path)?.template, sources)
     }
 
-    /// Returns the names of the SSM parameters that conditions use, and whose values only the deploy will tell.
+    /// Returns the names of the SSM parameters that conditions depend on, and that an earlier stack of the run has yet to write.
     pub fn unwritten_in_conditions(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
-        if self.root.lookups.lacks_parameters() {
-            for (path, stack) in self.stacks() {
-                for (parameter, value) in &self.parameters(path, ValueSources::nothing())?.values {
-                    if let Some(Reason::Unwritten { name }) = value.unknown()
-                        && stack.template.decides_by(parameter)
-                    {
-                        names.insert(name.clone());
-                    }
+        if !self.root.lookups.lacks_parameters() {
+            return Ok(names);
+        }
+
+        for (path, stack) in self.stacks() {
+            for (parameter, value) in &self.parameters(path, ValueSources::nothing())?.values {
+                if let Some(Reason::Unwritten { name }) = value.unknown()
+                    && stack.template.decides_by(parameter)
+                {
+                    names.insert(name.clone());
                 }
             }
         }
         Ok(names)
     }
 
+    /// Gives the parameters of the nested stack at `path` the values that its parent passes.
     fn bind(
         &self,
         path: &StackPath,
         template: &Template,
-        known: ValueSources<'_>,
+        sources: ValueSources<'_>,
     ) -> Result<BoundParameters> {
         let Node::Map(passed) =
-            self.property(path, "Parameters", known)?.unwrap_or(Node::Map(IndexMap::new()))
+            self.property(path, "Parameters", sources)?.unwrap_or(Node::Map(IndexMap::new()))
         else {
             let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
@@ -312,7 +315,7 @@ impl<'t> StackTree<'t> {
 
     /// Evaluates a property of the `AWS::CloudFormation::Stack` resource that stands for the nested stack at
     /// a path.
-    fn property(&self, path: &StackPath, name: &str, known: ValueSources<'_>) -> Result<Option<Node>> {
+    fn property(&self, path: &StackPath, name: &str, sources: ValueSources<'_>) -> Result<Option<Node>> {
         let (parent, logical_id) = path.address().parts();
         let stack = self.stack(&parent)?;
         let Some(expression) =
@@ -321,25 +324,25 @@ impl<'t> StackTree<'t> {
             return Ok(None);
         };
         let location = stack.template.properties_location(&logical_id).down(name);
-        self.scope(&parent, known, |scope| evaluate(expression, scope, &location)).map(Some)
+        self.scope(&parent, sources, |scope| evaluate(expression, scope, &location)).map(Some)
     }
 
     /// Calls `work` with the scope of the stack at a path.
     pub fn scope<T>(
         &self,
         path: &StackPath,
-        known: ValueSources<'_>,
+        sources: ValueSources<'_>,
         work: impl FnOnce(&Scope<'_>) -> Result<T>,
     ) -> Result<T> {
         let stack = self.stack(path)?;
-        let parameters = self.parameters(path, known)?;
+        let parameters = self.parameters(path, sources)?;
         work(&Scope {
             template: &stack.template,
             pseudo: &stack.pseudo,
             parameters: &parameters,
             conditions: &stack.conditions,
-            resources: &StackResources { tree: self, path, known },
-            imports: &StackImports { tree: self, path, known },
+            resources: &StackResources { tree: self, path, sources },
+            imports: &StackImports { tree: self, path, sources },
             lookups: self.root.lookups,
         })
     }
@@ -349,12 +352,12 @@ impl<'t> StackTree<'t> {
     /// # Errors
     /// Returns the errors of the expressions, and [`Code::UnrewrittenAssetReference`] for a property that
     /// refers to the old location of an asset.
-    pub fn properties(&self, address: &ResourceAddress, known: ValueSources<'_>) -> Result<Node> {
+    pub fn properties(&self, address: &ResourceAddress, sources: ValueSources<'_>) -> Result<Node> {
         let (path, logical_id) = address.parts();
         let (stack, resource) = self.resource(address).ok_or_else(|| {
             Error::new(Code::InternalError, format!("{} has no resource `{address}`", self.root.key))
         })?;
-        let properties = self.scope(&path, known, |scope| properties(&logical_id, resource, scope))?;
+        let properties = self.scope(&path, sources, |scope| properties(&logical_id, resource, scope))?;
         let location = || stack.template.properties_location(&logical_id);
         // The template itself is not nested too deeply, but the result of evaluated expressions can be.
         if properties.depth() > json::MAX_DEPTH {
@@ -373,9 +376,9 @@ impl<'t> StackTree<'t> {
     pub fn outputs(
         &self,
         path: &StackPath,
-        known: ValueSources<'_>,
+        sources: ValueSources<'_>,
     ) -> Result<IndexMap<String, OutputValue>> {
-        let outputs = self.scope(path, known, outputs)?;
+        let outputs = self.scope(path, sources, outputs)?;
         let stack = self.stack(path)?.key.stack.as_str();
         let check = |(name, output): (&String, &OutputValue)| {
             self.root.assets.check_references(&output.value, &|| {
@@ -387,21 +390,21 @@ impl<'t> StackTree<'t> {
     }
 
     /// Returns the outputs of a nested stack as the attributes of its resource: `Outputs.X`.
-    pub fn attributes(&self, path: &StackPath, known: ValueSources<'_>) -> Result<IndexMap<String, Node>> {
-        let outputs = self.outputs(path, known)?;
+    pub fn attributes(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<IndexMap<String, Node>> {
+        let outputs = self.outputs(path, sources)?;
         let attribute = |name: String| format!("{OUTPUTS_PREFIX}{name}");
         Ok(outputs.into_iter().map(|(name, output)| (attribute(name), output.value)).collect())
     }
 
     /// Returns the tags of the stack at a path. A nested stack has the tags of its parent, except those that
     /// its own resource replaces (requirement T12).
-    pub fn tags(&self, path: &StackPath, known: ValueSources<'_>) -> Result<Map<String, Value>> {
+    pub fn tags(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<Map<String, Value>> {
         if path.is_root() {
             return Ok(self.root.tags.clone());
         }
-        let mut tags = self.tags(&path.address().stack(), known)?;
-        let own = self.property(path, "Tags", known)?.map(|tags| tags.preview());
-        for tag in own.iter().filter_map(Value::as_array).flatten() {
+        let mut tags = self.tags(&path.address().stack(), sources)?;
+        let declared_tags = self.property(path, "Tags", sources)?.map(|tags| tags.preview());
+        for tag in declared_tags.iter().filter_map(Value::as_array).flatten() {
             if let Some(name) = tag["Key"].as_str() {
                 tags.insert(name.to_owned(), tag["Value"].clone());
             }
@@ -409,23 +412,26 @@ impl<'t> StackTree<'t> {
         Ok(tags)
     }
 
-    /// Returns the dependencies of every resource by its id. They are always in the same stack as the
-    /// resource.
+    /// Returns the dependencies of every resource by its address: those within its own stack, and those that come from an import of an
+    /// export of the same tree.
     ///
     /// # Errors
     /// Returns [`Code::CircularDependency`] if there is a cycle.
     pub fn dependencies(&self) -> Result<IndexMap<ResourceAddress, Vec<ResourceAddress>>> {
         let mut all: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
         for (path, stack) in &self.stacks {
-            for (logical_id, needs) in dependencies(&stack.template, &stack.conditions)? {
-                all.insert(path.join(&logical_id), needs.iter().map(|need| path.join(need)).collect());
+            for (logical_id, prerequisites) in dependencies(&stack.template, &stack.conditions)? {
+                all.insert(
+                    path.join(&logical_id),
+                    prerequisites.iter().map(|prerequisite| path.join(prerequisite)).collect(),
+                );
             }
         }
         for (importer, exporter) in self.imports_within()? {
-            if let Some(needs) = all.get_mut(&importer)
-                && !needs.contains(&exporter)
+            if let Some(prerequisites) = all.get_mut(&importer)
+                && !prerequisites.contains(&exporter)
             {
-                needs.push(exporter);
+                prerequisites.push(exporter);
             }
         }
         Ok(all)
@@ -435,9 +441,9 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
-    pub fn reads(&self, path: &StackPath, known: ValueSources<'_>) -> Result<Reads> {
+    pub fn reads(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<Reads> {
         let stack = self.stack(path)?;
-        let bound = self.parameters(path, ValueSources::before(known.imports))?;
+        let bound = self.parameters(path, ValueSources::before(sources.imports))?;
         let mut reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
         reads.exports.retain(|name, _| self.export(path, name).is_none());
         Ok(reads)
@@ -447,16 +453,23 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns the errors of [`check()`] for all stacks at once.
-    pub fn check(&self, known: ValueSources<'_>) -> Result<()> {
+    pub fn check(&self, sources: ValueSources<'_>) -> Result<()> {
         let check_stack = |path: &StackPath, stack: &OpenedStack<'_>| {
-            let bound = self.parameters(path, ValueSources::before(known.imports))?;
+            let bound = self.parameters(path, ValueSources::before(sources.imports))?;
             check(&stack.template, &bound, &stack.conditions, &stack.pseudo, self.root.lookups)
         };
-        Error::all(self.stacks.iter().filter_map(|(path, stack)| check_stack(path, stack).err()).collect())
+
+        let mut errors = Vec::new();
+        for (path, stack) in &self.stacks {
+            if let Err(error) = check_stack(path, stack) {
+                errors.push(error);
+            }
+        }
+        Error::all(errors)
     }
 
     /// Evaluates the attribute `Outputs.X` of the nested stack at a path.
-    fn nested_output(&self, path: &StackPath, attribute: &str, known: ValueSources<'_>) -> Result<Node> {
+    fn nested_output(&self, path: &StackPath, attribute: &str, sources: ValueSources<'_>) -> Result<Node> {
         let logical_id = path.address().logical_id();
         let Some(stack) = self.stacks.get(path) else {
             return Ok(pending(&path.address(), Some(attribute)));
@@ -471,19 +484,19 @@ impl<'t> StackTree<'t> {
                 stack.template.outputs.keys().map(|name| format!("{OUTPUTS_PREFIX}{name}")).collect();
             return Err(error.suggest(attribute, names.iter().map(String::as_str)));
         };
-        self.output(path, name, &output.value, known)
+        self.output(path, name, &output.value, sources)
     }
 
     /// Evaluates one output of the stack at a path.
-    pub fn output_value(&self, path: &StackPath, name: &str, known: ValueSources<'_>) -> Result<Node> {
-        self.nested_output(path, &format!("{OUTPUTS_PREFIX}{name}"), known)
+    pub fn output_value(&self, path: &StackPath, name: &str, sources: ValueSources<'_>) -> Result<Node> {
+        self.nested_output(path, &format!("{OUTPUTS_PREFIX}{name}"), sources)
     }
 
     /// Evaluates the value of an output, which is always text.
-    fn output(&self, path: &StackPath, name: &str, value: &Value, known: ValueSources<'_>) -> Result<Node> {
+    fn output(&self, path: &StackPath, name: &str, value: &Value, sources: ValueSources<'_>) -> Result<Node> {
         let stack = self.stack(path)?.key.stack.as_str();
         let location = TemplateLocation::stack(stack).down("Outputs").down(name).down("Value");
-        let node = self.scope(path, known, |scope| evaluate(value, scope, &location))?;
+        let node = self.scope(path, sources, |scope| evaluate(value, scope, &location))?;
         node.scalar_text().map(Node::Text).ok_or_else(|| {
             let message = format!("the value of output `{name}` must be a string");
             Error::new(Code::InvalidTemplate, message).location(&location)
@@ -517,7 +530,7 @@ fn missing_template(key: &RecordKey, logical_id: &LogicalId) -> Error {
 struct StackResources<'r, 't> {
     tree: &'r StackTree<'t>,
     path: &'r StackPath,
-    known: ValueSources<'r>,
+    sources: ValueSources<'r>,
 }
 
 impl StackResources<'_, '_> {
@@ -533,7 +546,7 @@ impl Resources for StackResources<'_, '_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         let id = self.path.join(address);
         if !self.is_nested(address) {
-            return self.known.resources.reference(&id);
+            return self.sources.resources.reference(&id);
         }
         match self.tree.stacks.get(&id.nested_stack()) {
             Some(stack) => Node::text(stack.pseudo.stack_id.as_str()),
@@ -544,9 +557,9 @@ impl Resources for StackResources<'_, '_> {
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let id = self.path.join(address);
         if self.is_nested(address) {
-            self.tree.nested_output(&id.nested_stack(), name, self.known)
+            self.tree.nested_output(&id.nested_stack(), name, self.sources)
         } else {
-            self.known.resources.attribute(&id, name)
+            self.sources.resources.attribute(&id, name)
         }
     }
 }

@@ -1,8 +1,8 @@
-//! A zipped assembly may keep assets in other zips of its bucket, its parts. So an asset that has not changed is uploaded and
-//! stored only once.
+//! A zipped assembly may keep each large asset in another zip of the same bucket, called a *part*. So an asset that has not changed is
+//! uploaded and stored only once.
 //!
-//! The list of the parts is a file of the first zip. It has their `ETag`s, so the `ETag` of that zip stands
-//! for all (requirement U4).
+//! The main zip lists the parts in `cdkd.parts.json`, with their `ETag`s. So the `ETag` of the main zip identifies the content of the
+//! whole assembly (requirement U4).
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use crate::format::{self, Format};
 /// The name of the list in a zip.
 pub const LIST: &str = "cdkd.parts.json";
 
-/// How many bytes of assets stay in the first zip. A part of their own would cost more than it saves.
-const INLINE: u64 = 512 << 10;
+/// How many bytes of assets stay in the main zip. For such small assets, separate parts would cost more than they save.
+const MAX_INLINE_BYTES: u64 = 512 << 10;
 
 /// The parts of an assembly.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,16 +60,20 @@ pub fn is_within(path: &str, asset: &str) -> bool {
     asset.is_empty() || path.strip_prefix(asset).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Takes assets with their sizes, and returns those that get a zip of their own. The smallest stay in the first zip.
+/// Takes assets with their sizes, and returns those that get a part. The smallest stay in the main zip, as long as they fit together.
 pub fn worth_a_part<A: Ord>(assets: impl IntoIterator<Item = (A, u64)>) -> Vec<A> {
     let mut assets: Vec<(u64, A)> = assets.into_iter().map(|(asset, size)| (size, asset)).collect();
     assets.sort();
-    let mut sum = 0;
-    assets.retain(|(size, _)| {
-        sum += size;
-        sum > INLINE
-    });
-    assets.into_iter().map(|(_, asset)| asset).collect()
+
+    let mut total_size = 0;
+    let mut large = Vec::new();
+    for (size, asset) in assets {
+        total_size += size;
+        if total_size > MAX_INLINE_BYTES {
+            large.push(asset);
+        }
+    }
+    large
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use crate::error::{Code, Error, Result};
 pub fn canonical(raw: &[u8]) -> Result<String> {
     let text =
         std::str::from_utf8(raw).map_err(|_| unsafe_path(&String::from_utf8_lossy(raw), "is not UTF-8"))?;
-    let (outer, inner) = split_at_asset(text);
-    if inner.contains('\0') {
+    let (up_to_asset, inside_asset) = split_at_asset(text);
+    if inside_asset.contains('\0') {
         return Err(unsafe_path(text, "has a control character"));
     }
-    let path = join(&resolve("", outer)?, inner).unwrap_or_default();
+    let path = join(&resolve("", up_to_asset)?, inside_asset).unwrap_or_default();
     if text.split(['/', '\\']).any(|segment| segment == "..") {
         return Err(unsafe_path(text, "has a segment `..`"));
     }
@@ -38,6 +38,7 @@ pub fn resolve(folder: &str, relative: &str) -> Result<String> {
     join(folder, relative).ok_or_else(|| unsafe_path(relative, "leaves the assembly"))
 }
 
+/// Appends a relative path to a folder, and follows `.` and `..`. Returns `None` if the path leads above the root.
 fn join(folder: &str, relative: &str) -> Option<String> {
     let mut segments: Vec<&str> = folder.split('/').filter(|segment| !segment.is_empty()).collect();
     for segment in relative.split('/') {
@@ -81,10 +82,10 @@ pub fn folder(path: &str) -> &str {
 }
 
 fn reason_unsafe(text: &str) -> Option<&'static str> {
-    let drive = matches!(text.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
+    let has_drive_letter = matches!(text.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
     if text.starts_with('/') {
         Some("is absolute")
-    } else if drive {
+    } else if has_drive_letter {
         Some("begins with a drive letter")
     } else if text.contains('\\') {
         Some("has a backslash")

@@ -7,7 +7,7 @@
 //!    object from [`DirectoryRange::offset`] to its end. Pass either to [`read_directory`].
 //! 3. For each document, fetch the [`ZipIndex::entry_range`] and pass it to [`inflate`].
 //!
-//! What the central directory says about a file counts. Of its local header, only the length is used.
+//! All facts about a file come from the central directory. Of its local header, only the length is used.
 //! Archives may be in the zip64 format.
 //!
 //! The functions fail with `InvalidAssembly` if the object is not a complete zip, with `UnsafeAssemblyPath`
@@ -127,8 +127,8 @@ impl ZipIndex {
     /// Returns the range of the object that contains the entry, as offset and length in bytes. The range is
     /// longer than the entry, because only the local header says how long the header itself is.
     pub fn entry_range(&self, entry: &ZipEntry) -> (u64, u64) {
-        let most = LOCAL_HEADER_LENGTH + entry.path_length + u64::from(u16::MAX);
-        let wanted = most.saturating_add(entry.compressed_size);
+        let longest_header = LOCAL_HEADER_LENGTH + entry.path_length + u64::from(u16::MAX);
+        let wanted = longest_header.saturating_add(entry.compressed_size);
         (entry.offset, wanted.min(self.directory_offset.saturating_sub(entry.offset)))
     }
 }
@@ -304,6 +304,7 @@ fn content_offset(bytes: &[u8]) -> Option<usize> {
     if !header.starts_with(b"PK\x03\x04") {
         return None;
     }
+    // At these offsets, the header has the lengths of the file name and of the extra field, which follow it.
     Some(header.len() + u16_at(26)? + u16_at(28)?)
 }
 
@@ -323,19 +324,22 @@ fn check_no_path_below_a_file(entries: &BTreeMap<String, ZipEntry>) -> Result<()
 
 /// Makes all paths relative to the top folder if it contains everything and has the manifest.
 fn without_top_folder(index: ZipIndex) -> ZipIndex {
-    let Some(top) =
-        index.entries.keys().next().and_then(|path| path.split_once('/')).map(|(top, _)| format!("{top}/"))
-    else {
+    let Some((top, _)) = index.entries.keys().next().and_then(|path| path.split_once('/')) else {
         return index;
     };
-    let inside = index.entries.keys().all(|path| path.starts_with(&top));
-    if !inside || !index.entries.contains_key(&format!("{top}manifest.json")) {
+    let top = format!("{top}/");
+    let contains_everything = index.entries.keys().all(|path| path.starts_with(&top));
+    if !contains_everything || !index.entries.contains_key(&format!("{top}manifest.json")) {
         return index;
     }
-    let below = |entry: ZipEntry| Some(ZipEntry { path: entry.path.strip_prefix(&top)?.to_owned(), ..entry });
-    let entries =
-        index.entries.into_values().filter_map(below).map(|entry| (entry.path.clone(), entry)).collect();
-    ZipIndex { entries, folders: index.folders.into_iter().filter_map(below).collect(), ..index }
+
+    let strip_top =
+        |entry: ZipEntry| Some(ZipEntry { path: entry.path.strip_prefix(&top)?.to_owned(), ..entry });
+    let mut entries = BTreeMap::new();
+    for entry in index.entries.into_values().filter_map(strip_top) {
+        entries.insert(entry.path.clone(), entry);
+    }
+    ZipIndex { entries, folders: index.folders.into_iter().filter_map(strip_top).collect(), ..index }
 }
 
 /// Finds the end record in the last bytes of an object.

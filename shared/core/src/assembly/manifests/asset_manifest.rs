@@ -175,13 +175,15 @@ fn read_file_asset(asset: &Fields<'_>, folder: &str) -> Result<FileAsset> {
     };
     let source = match read_command(&source)? {
         Some(command) => FileSource::Executable(command),
-        None => FileSource::Path { path: staged(folder, source.required_text("path")?)?, packaging },
+        None => {
+            FileSource::Path { path: resolve_asset_path(folder, source.required_text("path")?)?, packaging }
+        }
     };
-    let destinations = read_map(asset, "destinations", |to| {
+    let destinations = read_map(asset, "destinations", |destination| {
         Ok(FileDestination {
-            bucket: to.required_text("bucketName")?.to_owned(),
-            key: to.required_text("objectKey")?.to_owned(),
-            access: read_access(to)?,
+            bucket: destination.required_text("bucketName")?.to_owned(),
+            key: destination.required_text("objectKey")?.to_owned(),
+            access: read_access(destination)?,
         })
     })?;
     Ok(FileAsset { display_name: asset.owned_text("displayName")?, source, destinations })
@@ -196,7 +198,7 @@ fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
             None => ImageSource::Executable(command),
         },
         None => ImageSource::Build(Box::new(ImageBuild {
-            folder: staged(folder, source.required_text("directory")?)?,
+            folder: resolve_asset_path(folder, source.required_text("directory")?)?,
             file: source.owned_text("dockerFile")?,
             target: source.owned_text("dockerBuildTarget")?,
             args: source.text_map("dockerBuildArgs")?,
@@ -211,11 +213,11 @@ fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
             cache_disabled: source.flag("cacheDisabled")?.unwrap_or(false),
         })),
     };
-    let destinations = read_map(asset, "destinations", |to| {
+    let destinations = read_map(asset, "destinations", |destination| {
         Ok(ImageDestination {
-            repository: to.required_text("repositoryName")?.to_owned(),
-            tag: to.required_text("imageTag")?.to_owned(),
-            access: read_access(to)?,
+            repository: destination.required_text("repositoryName")?.to_owned(),
+            tag: destination.required_text("imageTag")?.to_owned(),
+            access: read_access(destination)?,
         })
     })?;
     Ok(ImageAsset { display_name: asset.owned_text("displayName")?, source, destinations })
@@ -244,16 +246,16 @@ fn read_cache(fields: &Fields<'_>) -> Result<ImageCache> {
     Ok(ImageCache { kind: fields.required_text("type")?.to_owned(), params: fields.text_map("params")? })
 }
 
-fn read_access(to: &Fields<'_>) -> Result<Access> {
+fn read_access(destination: &Fields<'_>) -> Result<Access> {
     Ok(Access {
-        region: to.owned_text("region")?,
-        role: to.owned_text("assumeRoleArn")?,
-        external_id: to.owned_text("assumeRoleExternalId")?,
+        region: destination.owned_text("region")?,
+        role: destination.owned_text("assumeRoleArn")?,
+        external_id: destination.owned_text("assumeRoleExternalId")?,
     })
 }
 
 /// Resolves the path of an asset. Without staging, or if it skips the bundling of its stack, CDK leaves it outside of the assembly.
-fn staged(folder: &str, path: &str) -> Result<String> {
+fn resolve_asset_path(folder: &str, path: &str) -> Result<String> {
     resolve(folder, path).map_err(|error| {
         let synth = NextCommand::synth(None);
         error.hint(format!(

@@ -1,4 +1,7 @@
 //! Reads the names of the outputs and exports that CDK makes when a stack refers to a resource of another one.
+//!
+//! Such a name encodes its expression. `Data:ExportsOutputFnGetAttOrders4A7E3555Arn425E8BD3` consists of the stack, a prefix, the function
+//! `FnGetAtt`, the logical id `Orders4A7E3555`, the attribute `Arn` and a hash. Messages call it "the ARN of Data/Orders".
 
 use std::collections::BTreeMap;
 
@@ -6,14 +9,15 @@ use crate::address::ResourceAddress;
 use crate::template::analysis::account_readers::READ_BY_OTHERS;
 
 /// The length of the hash at the end of a logical id.
-const HASH: usize = 8;
+const HASH_LENGTH: usize = 8;
 
-/// Returns what follows the prefix in the name of such an output or export, such as `RefQueue4A7E3555425E8BD3`.
+/// Returns what follows the prefix in the name of an automatic output or export, such as `RefQueue4A7E3555425E8BD3`.
 fn expression(name: &str) -> Option<&str> {
-    let own = name.rsplit([':', '~', '.']).next()?;
-    own.strip_prefix("ExportsOutput").or_else(|| own.strip_prefix(READ_BY_OTHERS))
+    let last_part = name.rsplit([':', '~', '.']).next()?;
+    last_part.strip_prefix("ExportsOutput").or_else(|| last_part.strip_prefix(READ_BY_OTHERS))
 }
 
+/// Whether CDK has made an output or export with this name.
 pub fn is_automatic(name: &str) -> bool {
     expression(name).is_some()
 }
@@ -29,16 +33,20 @@ pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option
         return Some("a value".to_owned());
     };
     let is_reference = rest.starts_with("Ref");
-    let known =
+
+    // Nothing separates the logical id from the attribute. The longest known id that fits is taken, and otherwise the id is guessed.
+    let candidates =
         paths.iter().filter(|(id, _)| target.starts_with(id.as_str()) && (!is_reference || target == *id));
-    let (resource, attribute) = match known.max_by_key(|(id, _)| id.len()) {
+    let (resource, attribute) = match candidates.max_by_key(|(id, _)| id.len()) {
         Some((id, path)) => (path.as_str(), target.get(id.len()..)?),
         None if is_reference => (without_hash(target).unwrap_or(target), ""),
         None => {
             split_at_hash(target).unwrap_or_else(|| (target.strip_suffix("Arn").unwrap_or(target), "Arn"))
         }
     };
+
     Some(match attribute {
+        // The guess `Arn` was wrong.
         _ if !is_reference && !target.ends_with(attribute) => format!("an attribute of {resource}"),
         "" => format!("the name or id of {resource}"),
         "Arn" | "ARN" => format!("the ARN of {resource}"),
@@ -47,14 +55,16 @@ pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option
     })
 }
 
+/// Returns an id without the hash at its end, or `None` if it has no hash.
 fn without_hash(id: &str) -> Option<&str> {
-    let (name, hash) = id.split_at_checked(id.len().checked_sub(HASH)?)?;
-    (!name.is_empty() && hash.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F'))).then_some(name)
+    let (name, hash) = id.split_at_checked(id.len().checked_sub(HASH_LENGTH)?)?;
+    let is_hash = hash.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F'));
+    if is_hash && !name.is_empty() { Some(name) } else { None }
 }
 
-/// Splits a logical id from the attribute that follows it. The name of an attribute begins with a capital and a small letter.
+/// Splits `Orders4A7E3555Arn` into `Orders` and `Arn`. An attribute begins with a capital and a small letter, or with `ARN` or `DNS`.
 fn split_at_hash(target: &str) -> Option<(&str, &str)> {
-    (HASH..target.len()).find_map(|end| {
+    (HASH_LENGTH..target.len()).find_map(|end| {
         let (id, attribute) = target.split_at_checked(end)?;
         let mut letters = attribute.chars();
         let begins_word = letters.next()?.is_ascii_uppercase() && letters.next()?.is_ascii_lowercase();

@@ -1,4 +1,6 @@
-//! Finds the constructs for which the resources of a stack stand.
+//! Finds the construct behind each resource of a stack, so that plans and errors can name it as the app does.
+//!
+//! For example, the resource `Store1D2A845B` has the construct path `Api/Store`, which the app creates at `lib/api.ts:12:5`.
 
 use crate::address::{ResourceAddress, StackPath};
 use std::collections::BTreeMap;
@@ -28,18 +30,22 @@ pub fn shortened(path: &str) -> &str {
     path.strip_suffix("/Default").unwrap_or(path)
 }
 
-/// Returns the place of the first frame of a stack trace that belongs to the app.
+/// Returns `file:line:column` of the first frame of a stack trace that belongs to the app, and not to a library or the runtime.
 pub(super) fn source_in(trace: &Value) -> Option<String> {
-    let mut places = trace.as_array()?.iter().filter_map(Value::as_str).filter_map(|frame| {
-        let place = frame
-            .strip_suffix(')')
-            .and_then(|frame| frame.split_once(" ("))
-            .map_or(frame, |(_, place)| place);
-        (place.contains(':') && place.ends_with(|last: char| last.is_ascii_digit())).then_some(place)
-    });
-    places
-        .find(|place| !["node_modules", "node:", "jsii-"].iter().any(|other| place.contains(other)))
-        .map(str::to_owned)
+    const NOT_OF_APP: [&str; 3] = ["node_modules", "node:", "jsii-"];
+
+    for frame in trace.as_array()?.iter().filter_map(Value::as_str) {
+        // A frame is either `function (file:line:column)` or only `file:line:column`.
+        let position = match frame.strip_suffix(')').and_then(|frame| frame.split_once(" (")) {
+            Some((_, position)) => position,
+            None => frame,
+        };
+        let has_line = position.contains(':') && position.ends_with(|last: char| last.is_ascii_digit());
+        if has_line && !NOT_OF_APP.iter().any(|part| position.contains(part)) {
+            return Some(position.to_owned());
+        }
+    }
+    None
 }
 
 /// Returns the constructs by the ids of their resources. `templates` are those of a stack by their paths.
@@ -51,12 +57,11 @@ pub(crate) fn in_stack<'t>(
     for (nested, template) in templates {
         let template: Value = serde_json::from_slice(template).unwrap_or_default();
         for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
-            // Nested stacks may have the same logical ids, and the metadata does not tell them apart.
-            let listed = metadata
-                .paths
-                .get(logical_id)
-                .filter(|paths| paths.len() == 1)
-                .and_then(|paths| paths.first());
+            // Nested stacks may have the same logical ids, and the metadata does not tell them apart. So only a unique path is used.
+            let listed = match metadata.paths.get(logical_id) {
+                Some(paths) if paths.len() == 1 => paths.first(),
+                _ => None,
+            };
             let Some(path) = path_in(&resource["Metadata"]).or(listed.map(String::as_str)) else { continue };
             let source = [path, shortened(path)].iter().find_map(|path| metadata.sources.get(*path)).cloned();
             constructs
@@ -71,11 +76,14 @@ pub(crate) fn do_not_refactor(
     constructs: &BTreeMap<ResourceAddress, Construct>,
     metadata: &Metadata,
 ) -> Vec<ResourceAddress> {
-    let is_marked = |Construct { path, .. }: &Construct| {
+    let mut excluded = Vec::new();
+    for (address, Construct { path, .. }) in constructs {
         let is_below = |marked: &str| path.strip_prefix(marked).is_some_and(|rest| rest.starts_with('/'));
-        metadata.do_not_refactor.iter().any(|marked| shortened(marked) == path || is_below(marked))
-    };
-    constructs.iter().filter(|(_, construct)| is_marked(construct)).map(|(id, _)| id.clone()).collect()
+        if metadata.do_not_refactor.iter().any(|marked| shortened(marked) == path || is_below(marked)) {
+            excluded.push(address.clone());
+        }
+    }
+    excluded
 }
 
 #[cfg(test)]

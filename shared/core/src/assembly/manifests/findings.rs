@@ -1,4 +1,4 @@
-//! Lists what the annotations and the validation plugins of an app say about its stacks, as far as the CDK CLI fails for that.
+//! Collects the errors and warnings that make the CDK CLI fail: annotations of constructs, and the report of validation plugins.
 
 use serde_json::Value;
 
@@ -12,11 +12,12 @@ use crate::json::to_utf8;
 pub struct Findings {
     /// Whether the CLI may refuse these stacks. This is also true for a document that cannot be read.
     pub has_errors: bool,
-    /// What it refuses with `--strict`.
+    /// The warnings, for which the CLI fails with `--strict`.
     pub warnings: Vec<String>,
 }
 
 impl Findings {
+    /// Reads the findings about `stacks`. `document` returns a file of the assembly.
     pub fn from_stacks(stacks: &[&AssemblyStack], document: Documents<'_>) -> Self {
         let mut findings = Self::default();
 
@@ -50,15 +51,16 @@ impl Findings {
     }
 
     fn add_report(&mut self, report: &Value, stacks: &[&AssemblyStack]) {
-        let is_meant = |path: &&str| stacks.iter().any(|stack| is_within(path, &stack.artifact.display_name));
+        let concerns_stacks =
+            |path: &&str| stacks.iter().any(|stack| is_within(path, &stack.artifact.display_name));
 
         for plugin in items(&report["pluginReports"]) {
             self.has_errors |= plugin["conclusion"] != "success";
 
             for violation in
-                items(&plugin["violations"]).iter().filter(|found| found["severity"] == "warning")
+                items(&plugin["violations"]).iter().filter(|violation| violation["severity"] == "warning")
             {
-                for path in violating_paths(violation).filter(is_meant) {
+                for path in violating_paths(violation).filter(concerns_stacks) {
                     self.warnings.push(format!("/{path}: {}", text(&violation["description"])));
                 }
             }

@@ -1,7 +1,11 @@
-//! Decides which stacks a context lookup without a result concerns.
+//! Refuses stacks that were synthesized without the result of a context lookup, such as `Vpc.fromLookup`.
 //!
-//! CDK gives the app a dummy value for such a lookup, and lists it in the manifest without its stack. A stack is refused unless the
-//! assembly shows that the lookup is that of another one, and that its dummy value has stayed there.
+//! CDK gives the app a dummy value for such a lookup, such as `vpc-12345`. It lists the lookup in the manifest, but not the stack that
+//! has made it (its *owner*). So a selected stack is refused in two cases:
+//!
+//! - Its documents contain a dummy value of the lookup.
+//! - It may be the owner, and nothing shows that another stack is. Only an error that another possible owner has reported shows that,
+//!   and only if this stack has reported none.
 
 use std::collections::BTreeSet;
 
@@ -31,22 +35,24 @@ const DUMMY_VALUES: [(&str, &str); 5] = [
 pub(crate) struct Traces<'d> {
     /// Its templates and asset manifests.
     pub documents: Vec<&'d [u8]>,
-    /// If the CDK CLI has tried a lookup in vain, the construct that has made it reports an error.
+    /// Whether a construct of the stack has reported an error, as one does whose lookup the CDK CLI has tried in vain.
     pub has_errors: bool,
 }
 
 impl Traces<'_> {
-    fn has_dummy_of(&self, lookup: &MissingContext) -> bool {
+    fn has_dummy_value(&self, lookup: &MissingContext) -> bool {
         lookup.dummy_values.iter().any(|dummy| self.documents.iter().any(|text| has_word(text, dummy)))
     }
 }
 
+/// Whether a text contains `word` with no letter or digit directly before or after it.
 fn has_word(text: &[u8], word: &str) -> bool {
-    let is_letter = |position: Option<usize>| {
+    let is_alphanumeric_at = |position: Option<usize>| {
         position.and_then(|position| text.get(position)).is_some_and(u8::is_ascii_alphanumeric)
     };
-    memmem::find_iter(text, word)
-        .any(|start| !is_letter(start.checked_sub(1)) && !is_letter(Some(start + word.len())))
+    memmem::find_iter(text, word).any(|start| {
+        !is_alphanumeric_at(start.checked_sub(1)) && !is_alphanumeric_at(Some(start + word.len()))
+    })
 }
 
 /// Returns the texts by which a template shows that it has the dummy value of a lookup. `props` is the field of the manifest.
@@ -62,7 +68,7 @@ pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
     // A dummy value also has real parts, such as the name of a zone, or a default that other stacks may use as well.
     for text in json::strings(&props["dummyValue"]).filter(|text| looks_made_up(text)) {
         // Constructs take an ARN apart, and put it together in another form.
-        let last_part = text.rsplit('/').next().filter(|_| text.starts_with("arn:"));
+        let last_part = if text.starts_with("arn:") { text.rsplit('/').next() } else { None };
         found.insert(last_part.unwrap_or(text).to_owned());
     }
     found.remove("");
@@ -79,9 +85,9 @@ fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&
     let mut owners: Vec<&AssemblyStack> =
         assembly.stacks.iter().filter(|stack| stack.missing.contains(lookup)).collect();
 
-    let is_there = |stack: &&AssemblyStack| stack.artifact.environment == lookup.environment;
-    if lookup.environment.account.is_some() && owners.iter().any(is_there) {
-        owners.retain(is_there);
+    let is_in_environment = |stack: &&AssemblyStack| stack.artifact.environment == lookup.environment;
+    if lookup.environment.account.is_some() && owners.iter().any(is_in_environment) {
+        owners.retain(is_in_environment);
     }
     owners
 }
@@ -91,14 +97,14 @@ pub(crate) fn stacks_to_read<'a>(assembly: &'a Assembly, stack: &AssemblyStack) 
     let mut stacks = Vec::new();
     for lookup in &stack.missing {
         let owners = possible_owners(assembly, lookup);
-        if owners.iter().any(|owner| is_same(owner, stack)) {
+        if owners.iter().any(|owner| is_same_stack(owner, stack)) {
             stacks.extend(owners);
         }
     }
     stacks
 }
 
-fn is_same(one: &AssemblyStack, other: &AssemblyStack) -> bool {
+fn is_same_stack(one: &AssemblyStack, other: &AssemblyStack) -> bool {
     one.folder == other.folder && one.artifact.id == other.artifact.id
 }
 
@@ -110,16 +116,16 @@ pub(crate) fn check<'d>(
 ) -> Result<()> {
     let mut keys = BTreeSet::new();
     for stack in selected.iter().filter(|stack| !stack.missing.is_empty()) {
-        let own = traces_of(stack);
+        let traces = traces_of(stack);
 
         for lookup in &stack.missing {
             let owners = possible_owners(assembly, lookup);
-            let may_be_owner = owners.iter().any(|owner| is_same(owner, stack));
+            let may_be_owner = owners.iter().any(|owner| is_same_stack(owner, stack));
             // A dummy value in another stack proves nothing, because this one may have branched on the same lookup.
-            let is_of_other_stack =
-                || !own.has_errors && owners.iter().any(|owner| traces_of(owner).has_errors);
+            let is_owned_by_other_stack =
+                || !traces.has_errors && owners.iter().any(|owner| traces_of(owner).has_errors);
 
-            if own.has_dummy_of(lookup) || may_be_owner && !is_of_other_stack() {
+            if traces.has_dummy_value(lookup) || may_be_owner && !is_owned_by_other_stack() {
                 keys.insert(lookup.key.as_str());
             }
         }

@@ -39,7 +39,7 @@ pub struct MissingContext {
     pub provider: String,
     /// The account and the region in which it is looked up.
     pub environment: Environment,
-    /// The texts that a template may have in its place.
+    /// The dummy texts that a template may have instead of the value.
     pub dummy_values: BTreeSet<String>,
 }
 
@@ -88,7 +88,7 @@ pub struct StackArtifact {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
-    /// Whether the app says which topics are notified, if only that there are none.
+    /// Whether the app sets `notificationArns`. An empty list counts as set.
     pub declares_topics: bool,
     /// The role that CloudFormation would use (`cloudFormationExecutionRoleArn`). It contains placeholders.
     pub execution_role: Option<String>,

@@ -1,4 +1,5 @@
-//! The metadata of a stack's artifact contains the messages that constructs left during synthesis.
+//! Reads the metadata of a stack's artifact: the errors and warnings that constructs have left during synthesis, and the construct path
+//! and source position of each resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,10 +72,8 @@ impl Metadata {
                     }
                     "aws:cdk:creationStack" => metadata.add_source(construct, data),
                     "aws:cdk:logicalId" => {
-                        let paths = metadata
-                            .paths
-                            .entry(data.and_then(Value::as_str).unwrap_or_default().to_owned())
-                            .or_default();
+                        let logical_id = data.and_then(Value::as_str).unwrap_or_default();
+                        let paths = metadata.paths.entry(logical_id.to_owned()).or_default();
                         paths.insert(construct.trim_start_matches('/').to_owned());
                         metadata.add_source(construct, entry.get("trace"));
                     }
@@ -105,9 +104,9 @@ impl Metadata {
     }
 
     fn add_source(&mut self, construct: &str, trace: Option<&Value>) {
-        self.sources.extend(
-            trace.and_then(source_in).map(|source| (construct.trim_start_matches('/').to_owned(), source)),
-        );
+        if let Some(source) = trace.and_then(source_in) {
+            self.sources.insert(construct.trim_start_matches('/').to_owned(), source);
+        }
     }
 
     fn add_annotation(&mut self, level: Level, construct: &str, data: Option<&Value>) {

@@ -18,10 +18,10 @@ use crate::json::to_utf8;
 use crate::name::RecordKey;
 use crate::template::{ParameterSources, partial};
 
-/// How deep stacks may be nested. Templates that name each other would have no end.
-const DEEPEST: usize = 32;
+/// How deeply stacks may be nested. The limit ends the search if templates nest each other.
+const MAX_NESTING_DEPTH: usize = 32;
 
-/// These stand in where nothing names the account or the region.
+/// The account and the region that are assumed where nothing names them.
 pub(crate) const SOME_ACCOUNT: &str = "000000000000";
 pub(crate) const SOME_REGION: &str = "us-east-1";
 
@@ -47,8 +47,9 @@ pub struct DeclaredResource {
     pub id: ResourceAddress,
     /// The construct path, or else the stack and the id.
     pub name: String,
-    /// The templates of the whole app, and the position of its own among them.
+    /// The templates of the whole app.
     pub templates: Arc<[DeclaredTemplate]>,
+    /// The index in `templates` of the template that declares the resource.
     pub position: usize,
 }
 
@@ -73,8 +74,8 @@ impl DeclaredResource {
 /// Reads a document of the assembly.
 pub(crate) type ReadFile<'f> = &'f dyn Fn(&str) -> Option<Vec<u8>>;
 
-/// Returns the only resource of these types that is called `wanted`. If there is none, the only one below the construct with this
-/// path counts.
+/// Returns the only resource of these types whose construct path, address or logical id is `wanted`. If there is none, it returns the
+/// only one below the construct with the path `wanted`.
 ///
 /// Fails with `InvalidInput`, and names the resources that could be meant.
 pub fn find(
@@ -88,6 +89,7 @@ pub fn find(
     for stack in &assembly.stacks {
         all.extend(resources_with_types(stack, file, types, &mut templates)?);
     }
+
     let path = shortened(wanted.trim_matches('/'));
     let is_called = |resource: &&DeclaredResource| {
         let in_stack = format!("{}/{}", templates[resource.position].stack, resource.id);
@@ -95,18 +97,19 @@ pub fn find(
     };
     let mut found: Vec<&DeclaredResource> = all.iter().filter(is_called).collect();
     if found.is_empty() {
-        found.extend(
-            all.iter().filter(|resource| {
-                resource.name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'))
-            }),
-        );
+        for resource in &all {
+            if resource.name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/')) {
+                found.push(resource);
+            }
+        }
     }
-    let (message, meant) = match found.as_slice() {
+
+    let (message, candidates) = match found.as_slice() {
         [one] => return Ok(DeclaredResource { templates: templates.into(), ..(*one).clone() }),
         [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all.iter().collect()),
         _ => (format!("`{wanted}` matches several resources"), found),
     };
-    let names: Vec<&str> = meant.iter().map(|resource| resource.name.as_str()).take(20).collect();
+    let names: Vec<&str> = candidates.iter().map(|resource| resource.name.as_str()).take(20).collect();
     let error = Error::new(Code::InvalidInput, message);
     Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
 }
@@ -136,7 +139,7 @@ fn resources_with_types(
     let mut unread = vec![(StackPath::ROOT, artifact.template.clone())];
     while let Some((nested, path)) = unread.pop() {
         let bytes = read(&path)?;
-        if nested.depth() < DEEPEST {
+        if nested.depth() < MAX_NESTING_DEPTH {
             let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
             unread.extend(inner.into_iter().map(|(logical_id, path)| (nested.child(&logical_id), path)));
         }
@@ -147,14 +150,13 @@ fn resources_with_types(
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
                 let id = nested.join(logical_id);
-                // If a nested stack has the same logical id, the shortest of their paths is that outside of it.
+                // A nested stack may use the same logical id. The shortest of the paths is then that of the root stack's resource.
                 let paths = if nested.is_empty() { metadata.paths.get(logical_id) } else { None };
-                let shortest = paths
-                    .into_iter()
-                    .flatten()
-                    .min_by_key(|path| path.len())
-                    .map(|path| shortened(path).to_owned());
-                let path = constructs.get(&id).map(|construct| construct.path.clone()).or(shortest);
+                let shortest = paths.into_iter().flatten().min_by_key(|path| path.len());
+                let path = match constructs.get(&id) {
+                    Some(construct) => Some(construct.path.clone()),
+                    None => shortest.map(|path| shortened(path).to_owned()),
+                };
                 found.push(DeclaredResource {
                     name: path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
                     id,

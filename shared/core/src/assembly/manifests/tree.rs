@@ -26,9 +26,8 @@ pub struct AssemblyStack {
     pub dependencies: Vec<usize>,
     /// The context values that were missing during the synthesis, and that the stack may need.
     ///
-    /// A manifest does not say which of its stacks needs a value, so each of them has all. The outer manifests
-    /// repeat what is missing in a stage, and every stack has what only manifests without stacks list. `lookups`
-    /// narrows that down.
+    /// A manifest does not say which of its stacks needs a value, so each stack gets all that its manifest lists. A value that only
+    /// manifests without stacks list is added to every stack of the app. `lookups` narrows the list down.
     pub missing: Vec<MissingContext>,
 }
 
@@ -102,12 +101,13 @@ impl ManifestWalk<'_> {
         self.folders.insert(root, FolderContent::default());
         let missing_for_every_stack = missing_for_every_stack(self.manifests);
 
-        let mut walks = vec![(root.as_str(), manifest, manifest.artifacts.iter())];
-        while let Some((folder, manifest, artifacts)) = walks.last_mut() {
+        // The manifests that are being read, the outermost first, each with its folder and its unread artifacts.
+        let mut open_manifests = vec![(root.as_str(), manifest, manifest.artifacts.iter())];
+        while let Some((folder, manifest, artifacts)) = open_manifests.last_mut() {
             let folder = *folder;
             let manifest = *manifest;
             let Some((id, artifact)) = artifacts.next() else {
-                walks.pop();
+                open_manifests.pop();
                 continue;
             };
 
@@ -144,7 +144,7 @@ impl ManifestWalk<'_> {
                             ),
                         ));
                     }
-                    walks.push((inner, nested, nested.artifacts.iter()));
+                    open_manifests.push((inner, nested, nested.artifacts.iter()));
                 }
                 ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_) => {}
             }
@@ -186,15 +186,14 @@ impl ManifestWalk<'_> {
         let mut found = Vec::new();
         let mut to_visit = vec![folder];
         while let Some(folder) = to_visit.pop() {
-            found.extend(
-                self.folders
-                    .get(folder)
-                    .into_iter()
-                    .flat_map(|content| content.stacks_by_id.values().copied()),
-            );
-            to_visit.extend(self.folders.iter().filter_map(|(inner, content)| {
-                content.stage.as_ref().filter(|stage| stage.outer_folder == folder).map(|_| *inner)
-            }));
+            if let Some(content) = self.folders.get(folder) {
+                found.extend(content.stacks_by_id.values().copied());
+            }
+            for (inner, content) in &self.folders {
+                if content.stage.as_ref().is_some_and(|stage| stage.outer_folder == folder) {
+                    to_visit.push(*inner);
+                }
+            }
         }
         found.sort_unstable();
         found

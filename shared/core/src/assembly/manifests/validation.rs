@@ -23,21 +23,24 @@ pub(crate) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
                 let description = text(&violation["description"]);
                 let place = if path.is_empty() { "the app" } else { path };
                 let line = format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]));
-                if plugin["conclusion"] == "failure" {
-                    let is_minor = ["warning", "info"].contains(&text(&violation["severity"]));
-                    if is_minor { &mut minor_failures } else { &mut failures }.push(line);
-                } else if !selection
-                    .warnings
-                    .iter()
-                    .any(|known| known.contains(path) && known.contains(description))
-                {
-                    warnings.push(line);
+                let is_annotated = |warning: &String| warning.contains(path) && warning.contains(description);
+
+                if plugin["conclusion"] != "failure" {
+                    // The app may have reported the same violation as an annotation.
+                    if !selection.warnings.iter().any(is_annotated) {
+                        warnings.push(line);
+                    }
+                } else if ["warning", "info"].contains(&text(&violation["severity"])) {
+                    minor_failures.push(line);
+                } else {
+                    failures.push(line);
                 }
             }
         }
     }
     selection.warnings.extend(warnings);
-    // The report of a failed plugin also has its warnings, which are not why it has failed.
+
+    // The report of a failed plugin also has its warnings. They are not why it has failed, so the message begins with the others.
     failures.extend(minor_failures);
     let Some(first) = failures.first() else { return Ok(()) };
     let more = if failures.len() > 1 { format!(" (and {} more)", failures.len() - 1) } else { String::new() };

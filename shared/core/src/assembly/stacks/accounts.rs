@@ -1,10 +1,19 @@
 //! Splits a deploy into one run for each account. Every account has an installation of its own (requirement G12).
+//!
+//! For example, the stack `Api` in the caller's account reads an output of `Data` in another account. `deploy Api` then becomes a run
+//! for `Data`, followed by one for `Api`. The steps are:
+//!
+//! 1. Find the stacks that the request names.
+//! 2. Select the stacks of each account as its run would. That may show producers in further accounts, which are then selected too.
+//! 3. Order the runs so that producers come first.
+//!
+//! Stacks are identified by their indices in [`Assembly::stacks`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::{Dependencies, sort_into_levels};
 use super::select::{Request, find_stacks, unambiguous_name, unnamed_stage};
-use super::selection::Selection;
+use super::selection::{SelectedStack, Selection};
 use crate::assembly::manifests::tree::Assembly;
 use crate::assembly::reader::AssemblyReader;
 use crate::error::{Code, Error, Result};
@@ -23,10 +32,11 @@ pub struct Accounts {
     pub are_required: bool,
 }
 
+/// The run that deploys the stacks of one account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountRun {
-    /// Whether the run has to add the producers of missing exports by itself. It would take a stack without an account for its own, so
-    /// that is left to it only where this is right.
+    /// Whether the run has to add the producers of missing exports by itself. A run treats a stack that names no account as one of its
+    /// own account. So this is true only for the caller's account, or if all stacks name theirs.
     pub adds_exporters: bool,
     pub account: Account,
     pub stacks: Vec<AccountStack>,
@@ -41,6 +51,7 @@ pub struct AccountStack {
     pub id: String,
     /// Whether the request names it. Otherwise other stacks need it.
     pub is_named: bool,
+    /// The stage of the stack, if the request names no stack in that stage.
     pub unnamed_stage: Option<String>,
     /// The name with which the input of the run selects only this stack.
     pub name_in_input: String,
@@ -55,8 +66,15 @@ impl AccountStack {
 struct Splitter<'a> {
     assembly: &'a Assembly,
     request: &'a Request,
-    /// The account of each stack.
+    /// The account of each stack, by its index.
     accounts: Vec<Account>,
+}
+
+/// The stacks that a request names.
+struct NamedStacks {
+    indices: BTreeSet<usize>,
+    /// Whether one of the names matches only stacks outside of the caller's account.
+    has_name_of_other_account: bool,
 }
 
 /// Returns the runs for a request, or `None` if it concerns only the account of the caller. No stacks, `*` and `**` mean those
@@ -68,11 +86,13 @@ pub fn split(
     document: &dyn Fn(&str) -> Option<Vec<u8>>,
 ) -> Option<Accounts> {
     let home = &request.account;
-    let of_stacks = assembly.stacks.iter().map(|stack| stack.artifact.environment.account.as_ref());
     // A stack with an invalid account counts as the caller's here, and is refused when it is read.
-    let accounts: Vec<Account> = of_stacks
-        .map(|other| other.and_then(|account| account.parse().ok()).unwrap_or_else(|| home.clone()))
-        .collect();
+    let mut accounts: Vec<Account> = Vec::new();
+    for stack in &assembly.stacks {
+        let named = stack.artifact.environment.account.as_ref().and_then(|account| account.parse().ok());
+        accounts.push(named.unwrap_or_else(|| home.clone()));
+    }
+
     if accounts.iter().all(|account| account == home) {
         return None;
     }
@@ -80,112 +100,136 @@ pub fn split(
 }
 
 impl Splitter<'_> {
-    fn is_own(&self, index: usize) -> bool {
+    fn is_in_home_account(&self, index: usize) -> bool {
         self.accounts.get(index) == Some(&self.request.account)
     }
 
-    /// Returns the stacks that the request names, and whether a name stands for none in the caller's account.
-    fn named(&self) -> Option<(BTreeSet<usize>, bool)> {
-        let own = || (0..self.accounts.len()).filter(|n| self.is_own(*n));
-        let mut named = if self.request.stacks.is_empty() { own().collect() } else { BTreeSet::new() };
-        let mut names_other_account = false;
+    /// Returns the stacks that the request names, or `None` if a name matches no stack.
+    fn named_stacks(&self) -> Option<NamedStacks> {
+        let home_stacks = (0..self.accounts.len()).filter(|index| self.is_in_home_account(*index));
+        let mut named = NamedStacks { indices: BTreeSet::new(), has_name_of_other_account: false };
+        if self.request.stacks.is_empty() {
+            named.indices.extend(home_stacks.clone());
+        }
+
         for pattern in &self.request.stacks {
             let found = find_stacks(self.assembly, pattern);
             if ["*", "**"].contains(&pattern.as_str()) {
-                named.extend(own());
+                named.indices.extend(home_stacks.clone());
             } else if found.is_empty() {
                 return None;
             } else {
-                names_other_account |= !found.iter().any(|n| self.is_own(*n));
-                named.extend(found);
+                named.has_name_of_other_account |= !found.iter().any(|index| self.is_in_home_account(*index));
+                named.indices.extend(found);
             }
         }
-        Some((named, names_other_account))
+        Some(named)
+    }
+
+    /// Returns the request for the run that deploys those of the `wanted` stacks that are in `account`.
+    fn request_for(&self, account: &Account, wanted: &BTreeSet<usize>) -> Request {
+        let mut stacks = Vec::new();
+        for &index in wanted {
+            if self.accounts.get(index) == Some(account)
+                && let Some(stack) = self.assembly.stacks.get(index)
+            {
+                stacks.push(unambiguous_name(self.assembly, stack));
+            }
+        }
+        Request { stacks, account: account.clone(), ..self.request.clone() }
     }
 
     fn split(&self, document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
         let home = &self.request.account;
-        let (named, mut are_required) = self.named()?;
+        let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
+        let mut are_required = has_name_of_other_account;
         let mut wanted = named.clone();
+
+        // An account is selected again whenever another one turns out to need more of its stacks.
         let mut selections = BTreeMap::new();
-        let mut to_read: BTreeSet<&Account> = named.iter().filter_map(|n| self.accounts.get(*n)).collect();
-        while let Some(account) = to_read.pop_first() {
-            let here = wanted.iter().filter(|n| self.accounts.get(**n) == Some(account));
-            let stacks = here
-                .filter_map(|n| self.assembly.stacks.get(*n))
-                .map(|stack| unambiguous_name(self.assembly, stack));
-            let request =
-                Request { stacks: stacks.collect(), account: account.clone(), ..self.request.clone() };
-            let selection = AssemblyReader::read_from(Some(home), request, document);
-            let needed = selection
-                .iter()
-                .flat_map(|selected| &selected.stacks)
-                .flat_map(|stack| &stack.producers_in_other_accounts);
-            if !self.request.exclusively {
-                for needed in needed {
-                    are_required |= account == home && named.contains(needed);
-                    if let Some(account) = self.accounts.get(*needed)
-                        && wanted.insert(*needed)
+        let mut to_select: BTreeSet<&Account> =
+            named.iter().filter_map(|index| self.accounts.get(*index)).collect();
+        while let Some(account) = to_select.pop_first() {
+            let selection =
+                AssemblyReader::read_from(Some(home), self.request_for(account, &wanted), document);
+            if !self.request.exclusively
+                && let Ok(selection) = &selection
+            {
+                for producer in producers_in_other_accounts(selection) {
+                    are_required |= account == home && named.contains(&producer);
+                    if let Some(producer_account) = self.accounts.get(producer)
+                        && wanted.insert(producer)
                     {
-                        to_read.insert(account);
+                        to_select.insert(producer_account);
                     }
                 }
             }
             selections.insert(account, selection);
         }
+
         let accounts: BTreeSet<Account> = selections.keys().copied().cloned().collect();
-        let has_others = accounts.iter().any(|account| account != home);
-        has_others.then(|| Accounts { accounts, runs: self.runs(selections, &named, &wanted), are_required })
+        if accounts.iter().all(|account| account == home) {
+            return None;
+        }
+        Some(Accounts { accounts, runs: self.runs(selections, &named, &wanted), are_required })
     }
 
-    /// `wanted` are the `named` stacks, and those that other accounts need.
+    /// Returns the runs for the selections, producers first. `wanted` are the `named` stacks, and those that other accounts need.
     fn runs(
         &self,
         selections: BTreeMap<&Account, Result<Selection>>,
         named: &BTreeSet<usize>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Vec<AccountRun>> {
+        let all_have_accounts =
+            self.assembly.stacks.iter().all(|stack| stack.artifact.environment.account.is_some());
+
         let mut runs = Vec::new();
         for (account, selection) in selections {
             let selection = selection?;
-            let needed = selection
-                .stacks
-                .iter()
-                .flat_map(|stack| &stack.producers_in_other_accounts)
-                .filter(|n| wanted.contains(n));
-            let stacks = selection.stacks.iter().filter_map(|stack| {
-                let mut all = self.assembly.stacks.iter().enumerate();
-                let (index, found) =
-                    all.find(|(_, other)| other.artifact.display_name == stack.display_name)?;
-                Some(AccountStack {
-                    key: stack.key(),
-                    display_name: stack.display_name.clone(),
-                    id: stack.id.clone(),
-                    is_named: named.contains(&index),
-                    name_in_input: unambiguous_name(self.assembly, found),
-                    unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, found),
-                })
-            });
-            let needs = needed
-                .filter_map(|n| self.accounts.get(*n))
-                .filter(|other| *other != account)
-                .cloned()
-                .collect();
-            let all_have_accounts =
-                self.assembly.stacks.iter().all(|stack| stack.artifact.environment.account.is_some());
-            let can_select = all_have_accounts || *account == self.request.account;
+
+            let mut needs = BTreeSet::new();
+            for producer in producers_in_other_accounts(&selection) {
+                if wanted.contains(&producer)
+                    && let Some(producer_account) = self.accounts.get(producer)
+                    && producer_account != account
+                {
+                    needs.insert(producer_account.clone());
+                }
+            }
+
+            let may_add_exporters = all_have_accounts || *account == self.request.account;
             runs.push(AccountRun {
-                adds_exporters: can_select && !selection.expected_exports.is_empty(),
+                adds_exporters: may_add_exporters && !selection.expected_exports.is_empty(),
                 account: account.clone(),
-                stacks: stacks.collect(),
+                stacks: selection.stacks.iter().filter_map(|stack| self.describe(stack, named)).collect(),
                 needs,
             });
         }
-        in_order(&runs)
+        sort_producers_first(&runs)
+    }
+
+    fn describe(&self, stack: &SelectedStack, named: &BTreeSet<usize>) -> Option<AccountStack> {
+        let mut all = self.assembly.stacks.iter().enumerate();
+        let (index, in_assembly) =
+            all.find(|(_, other)| other.artifact.display_name == stack.display_name)?;
+        Some(AccountStack {
+            key: stack.key(),
+            display_name: stack.display_name.clone(),
+            id: stack.id.clone(),
+            is_named: named.contains(&index),
+            name_in_input: unambiguous_name(self.assembly, in_assembly),
+            unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, in_assembly),
+        })
     }
 }
 
-fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
+fn producers_in_other_accounts(selection: &Selection) -> impl Iterator<Item = usize> {
+    selection.stacks.iter().flat_map(|stack| &stack.producers_in_other_accounts).copied()
+}
+
+/// Sorts the runs so that producers come first, and adds the indirect needs of each run to its `needs`.
+fn sort_producers_first(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
     let position = |account: &Account| runs.iter().position(|run| run.account == *account);
     let needs: Dependencies =
         runs.iter().map(|run| run.needs.iter().filter_map(position).collect()).enumerate().collect();
@@ -205,6 +249,7 @@ fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
              on",
         )
     })?;
+
     let mut sorted: Vec<AccountRun> = Vec::new();
     for run in order.levels.iter().flatten().filter_map(|n| runs.get(*n)) {
         let indirect =
@@ -214,7 +259,7 @@ fn in_order(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
     Ok(sorted)
 }
 
-/// The saved plan of one account within that of several.
+/// The saved plan of one account, as a part of a plan for several accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountPlan {
     pub account: Account,
@@ -225,15 +270,17 @@ pub struct AccountPlan {
 impl AccountPlan {
     /// Returns the id of all plans together: `ACCOUNT:ID` for each, with `:ACCOUNT` for each need, and commas between them.
     pub fn join(plans: &[Self]) -> String {
-        let one = |plan: &Self| {
-            let needs = plan.needs.iter().filter(|need| plans.iter().any(|other| other.account == **need));
-            [plan.account.as_str(), &plan.id]
-                .into_iter()
-                .chain(needs.map(Account::as_str))
-                .collect::<Vec<_>>()
-                .join(":")
-        };
-        plans.iter().map(one).collect::<Vec<_>>().join(",")
+        let mut parts = Vec::new();
+        for plan in plans {
+            let mut fields = vec![plan.account.as_str(), plan.id.as_str()];
+            for need in &plan.needs {
+                if plans.iter().any(|other| other.account == *need) {
+                    fields.push(need.as_str());
+                }
+            }
+            parts.push(fields.join(":"));
+        }
+        parts.join(",")
     }
 
     /// Reads what [`Self::join`] writes. Returns `None` for the id of a single plan.
@@ -249,6 +296,8 @@ impl AccountPlan {
             let mut fields = part.split(':');
             let account = fields.next().and_then(|field| field.parse().ok());
             let id = fields.next();
+
+            // An account occurs only once, and after all that it needs.
             let is_earlier = |account: &Account| plans.iter().any(|plan| plan.account == *account);
             let needs: Option<_> = fields.map(|need| need.parse().ok().filter(is_earlier)).collect();
             let (Some(account), Some(id), Some(needs)) =

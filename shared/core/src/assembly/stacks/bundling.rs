@@ -20,7 +20,7 @@ const CURRENT_VERSION: &str = "CurrentVersion";
 /// Returns the file of the assembly at a canonical path, if there is one.
 pub type Documents<'a> = &'a dyn Fn(&str) -> Option<Vec<u8>>;
 
-/// Adds the stacks on which these depend according to the manifests. All are indices in [`Assembly::stacks`].
+/// Returns `stacks` together with all on which they depend according to the manifests. All are indices in [`Assembly::stacks`].
 pub fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeSet<usize> {
     let mut to_visit = Vec::from_iter(stacks);
     let mut found = BTreeSet::new();
@@ -34,30 +34,41 @@ pub fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeS
     found
 }
 
-/// Returns the stacks that a request deploys, in all accounts. What is wrong with the request or the assembly is left to the run.
+/// Returns the stacks that a request deploys, in all accounts. Errors in the request or the assembly are ignored; the run reports them.
 pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -> BTreeSet<usize> {
     let account_of = |index: &usize| -> Account {
         let account =
             assembly.stacks.get(*index).and_then(|stack| stack.artifact.environment.account.as_ref());
         account.and_then(|account| account.parse().ok()).unwrap_or_else(|| request.account.clone())
     };
-    let is_all = |pattern: &&String| ["*", "**"].contains(&pattern.as_str());
-    let (all, names): (Vec<&String>, Vec<&String>) = request.stacks.iter().partition(is_all);
-    let mut chosen: BTreeSet<usize> =
-        names.into_iter().flat_map(|name| find_stacks(assembly, name)).collect();
-    if request.stacks.is_empty() || !all.is_empty() {
+
+    let mut chosen = BTreeSet::new();
+    let mut wants_all = request.stacks.is_empty();
+    for pattern in &request.stacks {
+        if ["*", "**"].contains(&pattern.as_str()) {
+            wants_all = true;
+        } else {
+            chosen.extend(find_stacks(assembly, pattern));
+        }
+    }
+    if wants_all {
         chosen.extend((0..assembly.stacks.len()).filter(|index| account_of(index) == request.account));
     }
-    let mut known = 0;
-    while !request.exclusively && chosen.len() > known && chosen.len() < assembly.stacks.len() {
+
+    // Each round adds the producers of the stacks so far, until it finds no more.
+    let mut previous_count = 0;
+    while !request.exclusively && chosen.len() > previous_count && chosen.len() < assembly.stacks.len() {
         chosen = with_dependencies(assembly, chosen);
-        known = chosen.len();
+        previous_count = chosen.len();
         for account in chosen.iter().map(account_of).collect::<BTreeSet<_>>() {
-            let here = chosen.iter().filter(|index| account_of(index) == account);
-            let stacks =
-                here.filter_map(|n| assembly.stacks.get(*n)).map(|stack| unambiguous_name(assembly, stack));
-            let here = Request { stacks: stacks.collect(), account, ..request.clone() };
-            for stack in AssemblyReader::select_from(&request.account, here, document).unwrap_or_default() {
+            let in_account = chosen.iter().filter(|index| account_of(index) == account);
+            let stacks = in_account
+                .filter_map(|index| assembly.stacks.get(*index))
+                .map(|stack| unambiguous_name(assembly, stack));
+            let account_request = Request { stacks: stacks.collect(), account, ..request.clone() };
+            for stack in
+                AssemblyReader::select_from(&request.account, account_request, document).unwrap_or_default()
+            {
                 chosen.extend(stack.producers_in_other_accounts.into_iter().chain([stack.index]));
             }
         }
@@ -65,39 +76,65 @@ pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -
     chosen
 }
 
-/// Returns the stacks whose bundling was skipped although the chosen ones need it: those among them, and those whose placeholders
-/// are in their templates. A pipeline has the hashes of the assets that it publishes, and the name of the export of a function's
-/// version depends on its code.
+/// Returns the stacks whose bundling was skipped although the `chosen` stacks need it. A skipped stack is needed in three cases:
+///
+/// - It is chosen itself.
+/// - A chosen template has the hash of one of its skipped assets, as the template of a pipeline has for the assets that it publishes.
+/// - A chosen stack depends on it, and a chosen template names the version of one of its functions. That name depends on the code.
 pub fn wrongly_skipped(
     assembly: &Assembly,
     chosen: &BTreeSet<usize>,
     document: Documents<'_>,
 ) -> BTreeSet<usize> {
-    let text =
+    let read_text =
         |path: &str| String::from_utf8_lossy(&to_utf8(document(path).unwrap_or_default())).into_owned();
-    let stacks = || chosen.iter().filter_map(|index| assembly.stacks.get(*index));
     let assets: Vec<Vec<Asset>> = assembly.stacks.iter().map(|stack| file_assets(stack, document)).collect();
-    if assets.iter().flatten().all(|asset| asset.path.is_some()) {
+    if !assets.iter().flatten().any(Asset::is_skipped) {
         return BTreeSet::new();
     }
-    let own = || chosen.iter().filter_map(|index| assets.get(*index)).flatten();
-    let nested =
-        own().filter_map(|asset| asset.path.as_ref()).filter(|path| path.ends_with(".nested.template.json"));
-    let templates: String =
-        stacks().map(|stack| &stack.artifact.template).chain(nested).map(|path| text(path)).collect();
-    let is_needed = |(index, (stack, assets)): &(usize, (&AssemblyStack, &Vec<Asset>))| {
-        let mut skipped = assets.iter().filter(|asset| asset.path.is_none()).peekable();
-        let uses_version = || {
-            let template: Value = serde_json::from_str(&text(&stack.artifact.template)).unwrap_or_default();
-            let mut resources = template["Resources"].as_object().into_iter().flatten();
-            resources.any(|(id, _)| id.contains(CURRENT_VERSION) && templates.contains(id))
-        };
-        skipped.peek().is_some()
-            && (chosen.contains(index)
-                || skipped.any(|asset| templates.contains(&asset.id) && own().all(|own| own.id != asset.id))
-                || stacks().any(|stack| stack.dependencies.contains(index)) && uses_version())
+
+    let chosen_stacks: Vec<&AssemblyStack> =
+        chosen.iter().filter_map(|index| assembly.stacks.get(*index)).collect();
+    let chosen_assets: Vec<&Asset> = chosen.iter().filter_map(|index| assets.get(*index)).flatten().collect();
+    let mut chosen_templates = String::new();
+    for stack in &chosen_stacks {
+        chosen_templates.push_str(&read_text(&stack.artifact.template));
+    }
+    for asset in &chosen_assets {
+        if let Some(path) = &asset.path
+            && path.ends_with(".nested.template.json")
+        {
+            chosen_templates.push_str(&read_text(path));
+        }
+    }
+
+    let is_used_by_hash = |asset: &Asset| {
+        asset.is_skipped()
+            && chosen_templates.contains(&asset.id)
+            && chosen_assets.iter().all(|chosen_asset| chosen_asset.id != asset.id)
     };
-    assembly.stacks.iter().zip(&assets).enumerate().filter(is_needed).map(|(index, _)| index).collect()
+    let mut needed = BTreeSet::new();
+    for (index, (stack, assets)) in assembly.stacks.iter().zip(&assets).enumerate() {
+        if !assets.iter().any(Asset::is_skipped) {
+            continue;
+        }
+        let is_dependency =
+            chosen_stacks.iter().any(|chosen_stack| chosen_stack.dependencies.contains(&index));
+        if chosen.contains(&index)
+            || assets.iter().any(is_used_by_hash)
+            || is_dependency && has_version_used_in(&read_text(&stack.artifact.template), &chosen_templates)
+        {
+            needed.insert(index);
+        }
+    }
+    needed
+}
+
+/// Whether `template` has the version of a function whose logical id occurs in `other_templates`.
+fn has_version_used_in(template: &str, other_templates: &str) -> bool {
+    let template: Value = serde_json::from_str(template).unwrap_or_default();
+    let mut resources = template["Resources"].as_object().into_iter().flatten();
+    resources.any(|(id, _)| id.contains(CURRENT_VERSION) && other_templates.contains(id))
 }
 
 /// The stacks of an assembly that was synthesized for only some of them, by their construct paths.
@@ -108,8 +145,8 @@ pub struct PartialBundling {
     pub skipped: Vec<String>,
 }
 
-/// Finds out whether CDK has skipped the bundling of stacks that a request certainly deploys. Only the assets of another stack prove
-/// that, because without staging no asset is in the assembly.
+/// Finds out whether CDK has skipped the bundling of stacks that a request certainly deploys. Missing assets alone do not prove that,
+/// because they are also missing if asset staging is turned off. So another stack has to have its assets in the assembly.
 pub fn partial_bundling(
     assembly: &Assembly,
     request: &Request,
@@ -140,6 +177,12 @@ struct Asset {
     id: String,
     /// Its canonical path, unless it is outside of the assembly.
     path: Option<String>,
+}
+
+impl Asset {
+    fn is_skipped(&self) -> bool {
+        self.path.is_none()
+    }
 }
 
 fn file_assets(stack: &AssemblyStack, document: Documents<'_>) -> Vec<Asset> {

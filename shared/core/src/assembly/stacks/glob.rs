@@ -5,19 +5,21 @@
 pub fn glob_matches(pattern: &str, text: &str) -> bool {
     let pattern: Vec<char> = pattern.chars().collect();
     let text: Vec<char> = text.chars().collect();
-    // `reached[t]` says whether the part of the pattern that was read so far matches the first `t` characters
-    // of the text.
+
+    // This is dynamic programming: `reached[length]` says whether the part of the pattern that was read so far matches the first
+    // `length` characters of the text. Each round reads one character of the pattern, or one run of stars, and computes the `next` row.
     let mut reached = vec![false; text.len() + 1];
     reached[0] = true;
     let mut position = 0;
     while let Some(&wanted) = pattern.get(position) {
         let stars = pattern.iter().skip(position).take_while(|c| **c == '*').count();
         let mut next = vec![stars > 0 && reached[0]];
-        for (t, &character) in text.iter().enumerate() {
+        for (index, &character) in text.iter().enumerate() {
             let matches = if stars > 0 {
-                reached[t + 1] || next[t] && (stars > 1 || character != '/')
+                // The stars match nothing, or they match one more character than in the previous column.
+                reached[index + 1] || next[index] && (stars > 1 || character != '/')
             } else {
-                reached[t] && (character == wanted || wanted == '?' && character != '/')
+                reached[index] && (character == wanted || wanted == '?' && character != '/')
             };
             next.push(matches);
         }

@@ -66,9 +66,13 @@ pub(super) fn sort_into_levels(
 /// dependency.
 fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Dependencies {
     let direct = |node: &usize| dependencies.get(node).into_iter().flatten().copied();
-    let among_kept = |&node: &usize| {
+
+    let mut among_kept = Dependencies::new();
+    for &node in kept {
         let (mut found, mut to_visit): (BTreeSet<usize>, BTreeSet<usize>) =
             direct(&node).partition(|dependency| kept.contains(dependency));
+
+        // The nodes that are left out are searched for the kept nodes behind them.
         let mut seen = to_visit.clone();
         while let Some(left_out) = to_visit.pop_first() {
             for dependency in direct(&left_out) {
@@ -81,9 +85,9 @@ fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> De
                 }
             }
         }
-        (node, found)
-    };
-    kept.iter().map(among_kept).collect()
+        among_kept.insert(node, found);
+    }
+    among_kept
 }
 
 /// Sorts the nodes so that each comes after its dependencies. The error is a cycle, as in

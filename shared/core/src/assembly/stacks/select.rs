@@ -1,4 +1,13 @@
 //! This module selects the stacks that a run deploys, and sorts them by their dependencies (requirements T14, E13).
+//!
+//! The reader of the assembly drives a `StackSelector`:
+//!
+//! 1. `start` selects the requested stacks, and those on which the manifests make them depend.
+//! 2. The reader parses the templates, and passes their imports and exports to `set_links`.
+//! 3. `include_exporters` adds stacks whose exports are imported by name. Steps 2 and 3 repeat until it adds none.
+//! 4. `finish` sorts the stacks.
+//!
+//! Stacks are identified by their indices in [`Assembly::stacks`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,13 +44,14 @@ pub struct Request {
 /// Which stacks are selected only because a selected stack imports one of their exports by its name (requirement E13).
 #[derive(Clone, Debug)]
 pub enum Exporters {
+    /// All stacks that have an imported export.
     All,
     /// Those that have one of these exports, which do not exist yet.
     OfMissing(BTreeSet<AppExport>),
 }
 
 impl Exporters {
-    /// The CDK CLI selects none of them.
+    /// No stack is selected for its exports, as in the CDK CLI.
     pub const NONE: Self = Self::OfMissing(BTreeSet::new());
 
     fn include(&self, export: &AppExport) -> bool {
@@ -75,6 +85,13 @@ pub(crate) struct StackToDeploy {
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub producers_in_other_accounts: Vec<usize>,
     pub exports: BTreeSet<ExportName>,
+}
+
+/// An import of a selected stack that no other selected stack exports.
+struct UnresolvedImport<'a> {
+    consumer: usize,
+    region: Region,
+    export: &'a str,
 }
 
 /// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
@@ -149,12 +166,18 @@ impl StackSelector {
             return Vec::new();
         }
         let unresolved = self.unresolved_imports();
-        let regions: BTreeSet<&Region> = unresolved.iter().map(|(_, key, _)| &key.region).collect();
-        let others =
-            (0..self.assembly.stacks.len()).filter(|n| !self.selected.contains(n) && !self.has_links(*n));
-        others
-            .filter(|n| self.key_in_own_account(*n).is_some_and(|key| regions.contains(&key.region)))
-            .collect()
+        let regions: BTreeSet<&Region> = unresolved.iter().map(|import| &import.region).collect();
+
+        let mut candidates = Vec::new();
+        for index in 0..self.assembly.stacks.len() {
+            if !self.selected.contains(&index)
+                && !self.has_links(index)
+                && self.key_in_own_account(index).is_some_and(|key| regions.contains(&key.region))
+            {
+                candidates.push(index);
+            }
+        }
+        candidates
     }
 
     /// Adds the [`Exporters`] of what the selected stacks import, and the stacks on which those
@@ -168,48 +191,51 @@ impl StackSelector {
             return Ok(false);
         }
         let mut exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
-        for (&n, links) in self.links.iter().filter(|(n, _)| !self.selected.contains(n)) {
-            let Some(key) = self.key_in_own_account(n) else { continue };
+        for (&index, links) in self.links.iter().filter(|(index, _)| !self.selected.contains(index)) {
+            let Some(key) = self.key_in_own_account(index) else { continue };
             for export in &links.exports {
-                exporters.entry((key.region.clone(), export)).or_default().push(n);
+                exporters.entry((key.region.clone(), export)).or_default().push(index);
             }
         }
+
         let mut found = BTreeSet::new();
         let mut expected = BTreeSet::new();
         let mut notices = Vec::new();
-        for (consumer, key, export) in self.unresolved_imports() {
-            let all = exporters.get(&(key.region, export)).cloned().unwrap_or_default();
+        for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
+            let all = exporters.get(&(region, export)).cloned().unwrap_or_default();
             // Several stages may have a stack that exports the name. Then the one in the stage of the
             // consumer is meant.
             let in_same_stage: Vec<usize> =
-                all.iter().copied().filter(|n| self.folder(*n) == self.folder(consumer)).collect();
-            let by = self.label(consumer);
-            match if in_same_stage.is_empty() { &all } else { &in_same_stage }.as_slice() {
+                all.iter().copied().filter(|index| self.folder(*index) == self.folder(consumer)).collect();
+            let consumer_label = self.label(consumer);
+            let candidates = if in_same_stage.is_empty() { &all } else { &in_same_stage };
+            match candidates.as_slice() {
                 [] => {}
                 [one] => {
                     let Some(producer) = self.key(*one) else { continue };
-                    let of_producer = AppExport { producer, name: export.into() };
-                    if !self.request.exporters.include(&of_producer) {
-                        expected.insert(of_producer);
+                    let app_export = AppExport { producer, name: export.into() };
+                    if !self.request.exporters.include(&app_export) {
+                        expected.insert(app_export);
                         continue;
                     }
 
                     found.insert(*one);
                     notices.push(format!(
-                        "stack {} is included: {by} imports `{export}` from it",
+                        "stack {} is included: {consumer_label} imports `{export}` from it",
                         self.label(*one)
                     ));
                 }
                 several => {
-                    let labels: Vec<String> = several.iter().map(|n| self.label(*n)).collect();
+                    let labels: Vec<String> = several.iter().map(|index| self.label(*index)).collect();
                     notices.push(format!(
-                        "{by} imports `{export}`, which {} export; none of them is included, so name the \
+                        "{consumer_label} imports `{export}`, which {} export; none of them is included, so name the \
                          right one too if it is not deployed yet",
                         labels.join(" and ")
                     ));
                 }
             }
         }
+
         let has_new = !found.is_empty();
         self.selected.extend(found);
         self.expected_exports = expected;
@@ -228,7 +254,7 @@ impl StackSelector {
     /// Fails with `CircularDependency` or `InvalidAssembly`.
     pub fn finish(&self) -> Result<Vec<StackToDeploy>> {
         let order = sort_into_levels(&self.dependencies(), &self.selected).map_err(|cycle| {
-            let names: Vec<String> = cycle.iter().map(|n| self.label(*n)).collect();
+            let names: Vec<String> = cycle.iter().map(|index| self.label(*index)).collect();
             Error::new(
                 Code::CircularDependency,
                 format!("stacks depend on each other in a cycle: {}", names.join(" → ")),
@@ -239,112 +265,116 @@ impl StackSelector {
             )
             .detail("circle", names)
         })?;
-        let to_deploy = |index: &usize| {
-            let stack = self.assembly.stacks.get(*index)?;
-            let dependencies = order
-                .dependencies
-                .get(index)
-                .into_iter()
-                .flatten()
-                .filter_map(|dependency| self.key(*dependency))
-                .collect();
-            let included_as_dependency = !self.requested.contains(index);
-            Some(record_key(stack, &self.request).map(|key| StackToDeploy {
-                index: *index,
-                key,
-                included_as_dependency,
-                dependencies,
-                depends_on:
-                    stack.dependencies.iter().filter_map(|other| self.key_in_own_account(*other)).collect(),
-                producers_in_other_accounts: self.producers_in_other_accounts(*index, stack),
-                exports: self.links.get(index).map(|links| links.exports.clone()).unwrap_or_default(),
-            }))
-        };
-        order.levels.iter().flatten().filter_map(to_deploy).collect()
+
+        let mut to_deploy = Vec::new();
+        for &index in order.levels.iter().flatten() {
+            let Some(stack) = self.assembly.stacks.get(index) else { continue };
+            let dependencies = order.dependencies.get(&index).into_iter().flatten();
+            to_deploy.push(StackToDeploy {
+                index,
+                key: record_key(stack, &self.request)?,
+                included_as_dependency: !self.requested.contains(&index),
+                dependencies: dependencies.filter_map(|dependency| self.key(*dependency)).collect(),
+                depends_on: stack
+                    .dependencies
+                    .iter()
+                    .filter_map(|other| self.key_in_own_account(*other))
+                    .collect(),
+                producers_in_other_accounts: self.producers_in_other_accounts(index, stack),
+                exports: self.links.get(&index).map(|links| links.exports.clone()).unwrap_or_default(),
+            });
+        }
+        Ok(to_deploy)
     }
 
+    /// Returns the stacks of other accounts on which a stack depends, or whose outputs it reads.
     fn producers_in_other_accounts(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
         let is_needed = |other: &usize| {
             let Some(account) = foreign_account(&self.assembly, &self.request, *other) else { return false };
             let mut read =
                 self.links.get(&index).into_iter().flat_map(|links| &links.outputs_of_other_accounts);
             stack.dependencies.contains(other)
-                || read.any(|(of, key)| of.as_str() == account && self.key(*other).as_ref() == Some(key))
+                || read.any(|(read_account, key)| {
+                    read_account.as_str() == account && self.key(*other).as_ref() == Some(key)
+                })
         };
         (0..self.assembly.stacks.len()).filter(is_needed).collect()
     }
 
     /// Returns the dependencies of every stack, from the manifests and from the templates.
     fn dependencies(&self) -> Dependencies {
-        let mut dependencies: Dependencies = self
-            .assembly
-            .stacks
-            .iter()
-            .enumerate()
-            .map(|(n, stack)| (n, stack.dependencies.iter().copied().collect()))
-            .collect();
-        let keys: BTreeMap<usize, RecordKey> =
-            self.selected.iter().filter_map(|n| Some((*n, self.key(*n)?))).collect();
-        let stacks: BTreeMap<&RecordKey, usize> = keys.iter().map(|(n, key)| (key, *n)).collect();
-        let exporters = self.by_name(&keys, |links| &links.exports);
-        for (n, key) in &keys {
-            let Some(links) = self.links.get(n) else { continue };
-            let imported = links
-                .imports
-                .iter()
-                .filter_map(|name| exporters.get(&(&key.region, name.as_str())))
-                .flatten();
-            let read = links.outputs.iter().filter_map(|source| stacks.get(source));
+        let mut dependencies = Dependencies::new();
+        for (index, stack) in self.assembly.stacks.iter().enumerate() {
+            dependencies.insert(index, stack.dependencies.iter().copied().collect());
+        }
+
+        let keys = self.selected_keys();
+        let stacks: BTreeMap<&RecordKey, usize> = keys.iter().map(|(index, key)| (key, *index)).collect();
+        let exporters = self.index_by_name(&keys, |links| &links.exports);
+        for (index, key) in &keys {
+            let Some(links) = self.links.get(index) else { continue };
+
+            let mut producers: BTreeSet<usize> = BTreeSet::new();
+            for name in &links.imports {
+                producers.extend(exporters.get(&(&key.region, name.as_str())).into_iter().flatten());
+            }
+            for source in &links.outputs {
+                producers.extend(stacks.get(source));
+            }
             // A stack that imports from itself is refused elsewhere.
-            dependencies
-                .entry(*n)
-                .or_default()
-                .extend(imported.chain(read).filter(|dependency| *dependency != n));
+            producers.remove(index);
+            dependencies.entry(*index).or_default().extend(producers);
         }
         add_without_cycles(&mut dependencies, self.parameter_reads(&keys));
         dependencies
     }
 
-    /// Returns the selected stacks that read an SSM parameter, each with one that makes it.
+    /// Returns the record key of each selected stack, by its index.
+    fn selected_keys(&self) -> BTreeMap<usize, RecordKey> {
+        self.selected.iter().filter_map(|index| Some((*index, self.key(*index)?))).collect()
+    }
+
+    /// Returns pairs of selected stacks in which the first reads an SSM parameter that the second creates.
     fn parameter_reads(&self, keys: &BTreeMap<usize, RecordKey>) -> Vec<(usize, usize)> {
-        let makers = self.by_name(keys, |links| &links.parameters);
+        let creators = self.index_by_name(keys, |links| &links.parameters);
         let mut reads = Vec::new();
-        for (n, key) in keys {
-            for name in self.links.get(n).into_iter().flat_map(|links| &links.read_parameters) {
-                let makers = makers.get(&(&key.region, name.as_str()));
-                reads.extend(makers.into_iter().flatten().map(|maker| (*n, *maker)));
+        for (index, key) in keys {
+            for name in self.links.get(index).into_iter().flat_map(|links| &links.read_parameters) {
+                let creators = creators.get(&(&key.region, name.as_str()));
+                reads.extend(creators.into_iter().flatten().map(|creator| (*index, *creator)));
             }
         }
         reads
     }
 
-    /// Returns the selected stacks by region and by the names in one of their lists.
-    fn by_name<'a, Name: AsRef<str> + 'a>(
+    /// Indexes the selected stacks by their region and by each name in one list of their links, such as the names of their exports.
+    fn index_by_name<'a, Name: AsRef<str> + 'a>(
         &'a self,
         keys: &'a BTreeMap<usize, RecordKey>,
         names: fn(&Links) -> &BTreeSet<Name>,
     ) -> BTreeMap<(&'a Region, &'a str), Vec<usize>> {
         let mut found: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (n, key) in keys {
-            for name in self.links.get(n).into_iter().flat_map(names) {
-                found.entry((&key.region, name.as_ref())).or_default().push(*n);
+        for (index, key) in keys {
+            for name in self.links.get(index).into_iter().flat_map(names) {
+                found.entry((&key.region, name.as_ref())).or_default().push(*index);
             }
         }
         found
     }
 
-    /// Returns the imports of selected stacks that no other selected stack exports, each with the consumer's
-    /// index, the key of its record and the name of the export.
-    fn unresolved_imports(&self) -> Vec<(usize, RecordKey, &str)> {
-        let keys: BTreeMap<usize, RecordKey> =
-            self.selected.iter().filter_map(|n| Some((*n, self.key(*n)?))).collect();
-        let exporters = self.by_name(&keys, |links| &links.exports);
+    fn unresolved_imports(&self) -> Vec<UnresolvedImport<'_>> {
+        let keys = self.selected_keys();
+        let exporters = self.index_by_name(&keys, |links| &links.exports);
         let mut unresolved = Vec::new();
-        for (n, key) in &keys {
-            for import in self.links.get(n).into_iter().flat_map(|links| &links.imports) {
-                let by = exporters.get(&(&key.region, import.as_str()));
-                if !by.is_some_and(|by| by.iter().any(|exporter| exporter != n)) {
-                    unresolved.push((*n, key.clone(), import.as_str()));
+        for (index, key) in &keys {
+            for import in self.links.get(index).into_iter().flat_map(|links| &links.imports) {
+                let producers = exporters.get(&(&key.region, import.as_str()));
+                if !producers.is_some_and(|producers| producers.iter().any(|producer| producer != index)) {
+                    unresolved.push(UnresolvedImport {
+                        consumer: *index,
+                        region: key.region.clone(),
+                        export: import.as_str(),
+                    });
                 }
             }
         }
@@ -372,23 +402,26 @@ impl StackSelector {
         }
         let mut to_visit: Vec<usize> = self.selected().collect();
         while let Some(consumer) = to_visit.pop() {
-            let Some(by) = self.assembly.stacks.get(consumer) else { continue };
-            for &producer in &by.dependencies {
+            let Some(consumer_stack) = self.assembly.stacks.get(consumer) else { continue };
+            for &producer in &consumer_stack.dependencies {
                 let Some(stack) = self.assembly.stacks.get(producer) else { continue };
                 if self.selected.contains(&producer) {
                     continue;
                 }
                 let label = stack.label();
-                let by = by.label();
+                let consumer_label = consumer_stack.label();
                 if let Some(account) = foreign_account(&self.assembly, &self.request, producer) {
                     let notice = format!(
-                        "stack {label}, which {by} depends on, is left out: it belongs to account \
+                        "stack {label}, which {consumer_label} depends on, is left out: it belongs to account \
                          {account}, and has to be deployed there"
                     );
                     add_notice(&mut self.notices, notice);
                     continue;
                 }
-                add_notice(&mut self.notices, format!("stack {label} is included: {by} depends on it"));
+                add_notice(
+                    &mut self.notices,
+                    format!("stack {label} is included: {consumer_label} depends on it"),
+                );
                 self.selected.insert(producer);
                 to_visit.push(producer);
             }
@@ -398,7 +431,7 @@ impl StackSelector {
     /// Checks the names and regions of the selected stacks, and that no two of them have the same record.
     fn check_records(&self) -> Result<()> {
         let mut records: BTreeMap<RecordKey, Vec<&AssemblyStack>> = BTreeMap::new();
-        for stack in self.selected.iter().filter_map(|n| self.assembly.stacks.get(*n)) {
+        for stack in self.selected.iter().filter_map(|index| self.assembly.stacks.get(*index)) {
             records.entry(record_key(stack, &self.request)?).or_default().push(stack);
         }
         check_unique(&records)
@@ -415,10 +448,15 @@ pub(crate) fn unnamed_stage(
         return None;
     }
     let (stage, _) = stack.artifact.display_name.rsplit_once('/')?;
-    let named =
-        patterns.iter().filter(|pattern| *pattern != "*").flat_map(|pattern| find_stacks(assembly, pattern));
-    (!named.filter_map(|n| assembly.stacks.get(n)).any(|other| other.folder == stack.folder))
-        .then(|| stage.to_owned())
+
+    for pattern in patterns.iter().filter(|pattern| *pattern != "*") {
+        for index in find_stacks(assembly, pattern) {
+            if assembly.stacks.get(index).is_some_and(|named| named.folder == stack.folder) {
+                return None;
+            }
+        }
+    }
+    Some(stage.to_owned())
 }
 
 /// Finds the stacks that a name or glob names. A name is compared with stack names first, then with display
@@ -427,7 +465,13 @@ pub(crate) fn unnamed_stage(
 /// makes a name a display name.
 pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
     let all = |matches: &dyn Fn(&AssemblyStack) -> bool| -> Vec<usize> {
-        assembly.stacks.iter().enumerate().filter(|(_, stack)| matches(stack)).map(|(n, _)| n).collect()
+        assembly
+            .stacks
+            .iter()
+            .enumerate()
+            .filter(|(_, stack)| matches(stack))
+            .map(|(index, _)| index)
+            .collect()
     };
     let exact = [
         all(&|stack| stack.artifact.name == pattern),
@@ -440,14 +484,15 @@ pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
     if !pattern.contains(['*', '?']) {
         return Vec::new();
     }
-    let path = pattern.contains('/');
+    let is_path = pattern.contains('/');
     all(&|AssemblyStack { artifact, .. }| {
         glob_matches(pattern, &artifact.display_name)
-            || !path && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
+            || !is_path && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
     })
 }
 
-/// Returns the name for which [`find_stacks`] finds only this stack. Its construct path may be the name of another one in AWS.
+/// Returns the name for which [`find_stacks`] finds only this stack. That is its construct path, with a leading `/` if the path is also
+/// the stack name of another stack.
 pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
     let path = &stack.artifact.display_name;
     let is_namesake =
@@ -461,7 +506,7 @@ pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
     let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
     let names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
     let names = names.filter(|name| !only_shares_stage(pattern, name));
-    let listed = list(&labels);
+    let listed = join_labels(&labels);
     let hint = match nearest(pattern, names) {
         Some(similar) => format!("did you mean `{similar}`? The assembly has {listed}"),
         None => format!("the assembly has {listed}"),
@@ -482,7 +527,7 @@ fn only_shares_stage(given: &str, name: &str) -> bool {
     }
 }
 
-fn list(labels: &[String]) -> String {
+fn join_labels(labels: &[String]) -> String {
     let shown = labels.get(..MAX_LISTED).unwrap_or(labels).join(", ");
     match labels.len().checked_sub(MAX_LISTED) {
         Some(more) if more > 0 => format!("{shown} and {more} more"),
@@ -514,8 +559,8 @@ fn requested_stacks(
         if found.is_empty() {
             errors
                 .push(nested_stack_requested(pattern).unwrap_or_else(|| stack_not_found(assembly, pattern)));
-        } else if let Some(own) = keep_own_account(assembly, request, &found, notices) {
-            selected.extend(own);
+        } else if let Some(in_account) = keep_own_account(assembly, request, &found, notices) {
+            selected.extend(in_account);
         } else {
             errors.push(wrong_account(assembly, request, &found, &format!("stack `{pattern}`")));
         }
@@ -545,13 +590,14 @@ fn keep_own_account(
     found: &[usize],
     notices: &mut Vec<String>,
 ) -> Option<BTreeSet<usize>> {
-    let (own, others): (Vec<usize>, Vec<usize>) =
-        found.iter().partition(|n| foreign_account(assembly, request, **n).is_none());
-    if own.is_empty() {
+    let (in_account, others): (Vec<usize>, Vec<usize>) =
+        found.iter().partition(|index| foreign_account(assembly, request, **index).is_none());
+    if in_account.is_empty() {
         return None;
     }
-    for n in others {
-        if let (Some(stack), Some(account)) = (assembly.stacks.get(n), foreign_account(assembly, request, n))
+    for index in others {
+        if let (Some(stack), Some(account)) =
+            (assembly.stacks.get(index), foreign_account(assembly, request, index))
         {
             add_notice(
                 notices,
@@ -562,18 +608,18 @@ fn keep_own_account(
             );
         }
     }
-    Some(own.into_iter().collect())
+    Some(in_account.into_iter().collect())
 }
 
 /// The account of a stack, if it is not the run's.
-fn foreign_account<'a>(assembly: &'a Assembly, request: &Request, n: usize) -> Option<&'a str> {
-    let account = assembly.stacks.get(n)?.artifact.environment.account.as_deref()?;
+fn foreign_account<'a>(assembly: &'a Assembly, request: &Request, index: usize) -> Option<&'a str> {
+    let account = assembly.stacks.get(index)?.artifact.environment.account.as_deref()?;
     (account != request.account.as_str()).then_some(account)
 }
 
 fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], subject: &str) -> Error {
     let accounts: BTreeSet<&str> =
-        found.iter().filter_map(|n| foreign_account(assembly, request, *n)).collect();
+        found.iter().filter_map(|index| foreign_account(assembly, request, *index)).collect();
     let listed = accounts.iter().copied().collect::<Vec<_>>().join(", ");
     Error::new(
         Code::WrongAccount,

@@ -31,11 +31,11 @@ pub struct Selection {
     pub warnings: Vec<String>,
     /// All stacks that the app has in the account, also those that are not selected.
     pub app: BTreeSet<RecordKey>,
-    /// The construct paths of those stacks.
+    /// The construct paths of the stacks in `app`.
     pub stack_paths: BTreeMap<RecordKey, String>,
-    /// Those of them that are not selected, each with its stage.
+    /// The stacks in `app` that are not selected, each with its stage.
     pub unselected: BTreeMap<RecordKey, String>,
-    /// The exports of those stacks that the selected ones import, and that therefore have to exist already.
+    /// The exports of unselected stacks that the selected ones import, and that therefore have to exist already.
     pub expected_exports: BTreeSet<AppExport>,
 }
 
@@ -63,7 +63,7 @@ pub struct SelectedStack {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
-    /// Whether the app says which topics are notified, if only that there are none.
+    /// Whether the app sets `notificationArns`. An empty list counts as set.
     pub declares_topics: bool,
     /// The role that CloudFormation would use. It contains placeholders.
     pub execution_role: Option<String>,
@@ -128,7 +128,7 @@ impl Selection {
         self.order_from(0, producers)
     }
 
-    /// Adds the dependencies that concern the stacks from the position `first` on.
+    /// Adds the dependencies from `producers` in which the consumer or the producer is at the position `first` or later.
     fn order_from(
         &mut self,
         first: usize,
@@ -136,11 +136,16 @@ impl Selection {
     ) -> Result<()> {
         let (positions, mut dependencies) = self.dependencies();
         let mut more = Vec::new();
-        // An added stack is there for the new values, so its own dependencies come first.
-        for (n, stack) in self.stacks.iter().enumerate().rev() {
-            let needs =
-                producers.get(&stack.key()).into_iter().flatten().filter_map(|key| positions.get(key));
-            more.extend(needs.filter(|need| n >= first || **need >= first).map(|need| (n, *need)));
+        // Of the dependencies in a cycle, the one that is added last is dropped. An added stack is in the run to get new values from its
+        // producers, so its dependencies are added first.
+        for (consumer, stack) in self.stacks.iter().enumerate().rev() {
+            for key in producers.get(&stack.key()).into_iter().flatten() {
+                if let Some(&producer) = positions.get(key)
+                    && (consumer >= first || producer >= first)
+                {
+                    more.push((consumer, producer));
+                }
+            }
         }
         add_without_cycles(&mut dependencies, more);
         self.sort(&dependencies, &(0..self.stacks.len()).collect())
@@ -149,21 +154,32 @@ impl Selection {
     /// Returns the position of each stack, and the dependencies between these positions.
     fn dependencies(&self) -> (BTreeMap<RecordKey, usize>, Dependencies) {
         let positions: BTreeMap<RecordKey, usize> =
-            self.stacks.iter().enumerate().map(|(n, stack)| (stack.key(), n)).collect();
-        let of = |stack: &SelectedStack| {
-            stack.dependencies.iter().filter_map(|key| positions.get(key)).copied().collect()
-        };
-        let dependencies = self.stacks.iter().map(of).enumerate().collect();
+            self.stacks.iter().enumerate().map(|(position, stack)| (stack.key(), position)).collect();
+
+        let mut dependencies = Dependencies::new();
+        for (position, stack) in self.stacks.iter().enumerate() {
+            dependencies.insert(
+                position,
+                stack.dependencies.iter().filter_map(|key| positions.get(key)).copied().collect(),
+            );
+        }
         (positions, dependencies)
     }
 
-    /// Removes the stacks for which `out` returns true. A stack that depends on one of them now depends on
+    /// Removes the stacks for which `is_left_out` returns true. A stack that depends on one of them now depends on
     /// the dependencies of the removed one.
     ///
     /// Never fails in practice, because removing stacks cannot create a cycle.
-    pub fn leave_out(&mut self, out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
-        let kept = self.stacks.iter().enumerate().filter(|(_, stack)| !out(stack)).map(|(n, _)| n).collect();
-        self.sort(&self.dependencies().1, &kept)
+    pub fn leave_out(&mut self, is_left_out: impl Fn(&SelectedStack) -> bool) -> Result<()> {
+        let kept = self
+            .stacks
+            .iter()
+            .enumerate()
+            .filter(|(_, stack)| !is_left_out(stack))
+            .map(|(position, _)| position)
+            .collect();
+        let (_, dependencies) = self.dependencies();
+        self.sort(&dependencies, &kept)
     }
 
     /// Keeps the stacks at these positions, in the order of their dependencies.
@@ -177,9 +193,9 @@ impl Selection {
         let keys: Vec<RecordKey> = self.stacks.iter().map(SelectedStack::key).collect();
         let mut stacks: BTreeMap<usize, SelectedStack> =
             std::mem::take(&mut self.stacks).into_iter().enumerate().collect();
-        for n in order.levels.iter().flatten() {
-            let Some(mut stack) = stacks.remove(n) else { continue };
-            let dependencies = order.dependencies.get(n).into_iter().flatten();
+        for position in order.levels.iter().flatten() {
+            let Some(mut stack) = stacks.remove(position) else { continue };
+            let dependencies = order.dependencies.get(position).into_iter().flatten();
             stack.dependencies =
                 dependencies.filter_map(|dependency| keys.get(*dependency).cloned()).collect();
             self.stacks.push(stack);

@@ -1,5 +1,8 @@
 //! Takes resources out of a template that was deployed, so that the next deploy leaves them in AWS and removes them from the
 //! record.
+//!
+//! To forget `Queue`, its entry is removed from `Resources`, and each `{"Ref": "Queue"}` becomes the literal value that the record has.
+//! The `Metadata` of the template then lists `Queue` under `cdkd:forgotten`, which tells the plan not to delete it.
 
 use serde_json::{Map, Value, json};
 
@@ -14,16 +17,17 @@ use crate::value::Node;
 /// The field in the section `Metadata` of a template that lists the resources to forget.
 pub(crate) const FORGOTTEN: &str = "cdkd:forgotten";
 
-/// The resources to forget, and the values that stay on record for others.
+/// The resources to forget.
 #[derive(Clone, Copy)]
 pub(crate) struct Forgotten<'f> {
     pub ids: &'f [LogicalId],
+    /// The ids and attributes on record, which replace the references to forgotten resources.
     pub known: &'f dyn Resources,
     /// The path of the stack with the template. That of a stack that is not nested is empty.
     pub path: &'f StackPath,
 }
 
-/// Returns the logical ids that a template lists.
+/// Returns the logical ids that a template lists as forgotten.
 pub fn forgotten(template: &Template) -> impl Iterator<Item = LogicalId> {
     let ids = template.metadata[FORGOTTEN].as_array().into_iter().flatten();
     ids.filter_map(|id| id.as_str()?.parse().ok())
@@ -35,17 +39,21 @@ pub fn has_forgotten(template: &Value) -> bool {
 }
 
 impl Forgotten<'_> {
-    /// Takes the resources out of a template. What refers to them gets the value on record instead. Only exports of such a value
-    /// are removed, so that the deploy is refused while other stacks import them. Returns the logical ids of those it has found.
+    /// Takes the resources out of a template, and returns the logical ids of those that it had.
+    ///
+    /// References to them are replaced by the values on record. An exported output with such a reference is removed instead, so that the
+    /// deploy is refused while other stacks import it.
     ///
     /// # Errors
     /// Returns `InvalidInput` for a nested stack, and for a resource whose secret others use.
     pub(crate) fn remove_from(&self, template: &mut Value) -> Result<Vec<String>> {
         let resources = template["Resources"].as_object().into_iter().flatten();
-        let found: Vec<String> = resources.map(|(id, _)| id.clone()).filter(|id| self.has(id)).collect();
+        let found: Vec<String> =
+            resources.map(|(id, _)| id.clone()).filter(|id| self.is_forgotten(id)).collect();
         if found.is_empty() {
             return Ok(found);
         }
+
         for id in &found {
             if template["Resources"][id]["Type"] == NESTED {
                 return Err(refused(
@@ -54,44 +62,49 @@ impl Forgotten<'_> {
                     "name the resources in the nested stack instead",
                 ));
             }
-            template["Resources"].as_object_mut().map(|resources| resources.shift_remove(id));
+            if let Some(resources) = template["Resources"].as_object_mut() {
+                resources.shift_remove(id);
+            }
         }
+
         for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
-            *resource = self.resolve(resource)?;
-            let is_other = |id: &Value| !id.as_str().is_some_and(|id| self.has(id));
+            *resource = self.replace_references(resource)?;
+            let is_kept = |id: &Value| !id.as_str().is_some_and(|id| self.is_forgotten(id));
             match resource.get_mut("DependsOn") {
-                Some(Value::Array(ids)) => ids.retain(is_other),
-                Some(one) if !is_other(one) => *one = json!([]),
+                Some(Value::Array(ids)) => ids.retain(is_kept),
+                Some(one) if !is_kept(one) => *one = json!([]),
                 _ => {}
             }
         }
+
         if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
             let mut kept = Map::new();
             for (name, output) in &*outputs {
-                let resolved = self.resolve(output)?;
+                let resolved = self.replace_references(output)?;
                 if resolved == *output || output.get("Export").is_none() {
                     kept.insert(name.clone(), resolved);
                 }
             }
             *outputs = kept;
         }
+
         template["Metadata"][FORGOTTEN] = json!(found);
         Ok(found)
     }
 
-    fn has(&self, logical_id: &str) -> bool {
+    fn is_forgotten(&self, logical_id: &str) -> bool {
         self.ids.iter().any(|id| id.as_str() == logical_id)
     }
 
-    /// Replaces the references to the resources in an expression.
-    fn resolve(&self, expression: &Value) -> Result<Value> {
+    /// Returns an expression in which the references to forgotten resources are replaced by their values.
+    fn replace_references(&self, expression: &Value) -> Result<Value> {
         let function = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
         let value = match function.map(|(name, argument)| (name.as_str(), argument)) {
             Some(("Ref", Value::String(id))) => self.value(id)?,
             Some(("Fn::GetAtt", Value::String(name))) => self.value(name)?,
             Some(("Fn::GetAtt", Value::Array(path))) => match path.as_slice() {
                 [Value::String(id), Value::String(attribute)] => self.value(&format!("{id}.{attribute}"))?,
-                [Value::String(id), _] if self.has(id) => {
+                [Value::String(id), _] if self.is_forgotten(id) => {
                     let hint = "write the name of the attribute as a literal in the app, deploy that, \
                      and try again";
                     return Err(refused(
@@ -102,7 +115,7 @@ impl Forgotten<'_> {
                 }
                 _ => None,
             },
-            Some(("Fn::Sub", argument)) => return self.substitute(argument),
+            Some(("Fn::Sub", argument)) => return self.replace_references_in_sub(argument),
             _ => None,
         };
         if let Some(value) = value {
@@ -110,23 +123,26 @@ impl Forgotten<'_> {
         }
         Ok(match expression {
             Value::Object(fields) => {
-                let fields = fields.iter().map(|(name, field)| Ok((name.clone(), self.resolve(field)?)));
+                let fields =
+                    fields.iter().map(|(name, field)| Ok((name.clone(), self.replace_references(field)?)));
                 Value::Object(fields.collect::<Result<_>>()?)
             }
-            Value::Array(items) => items.iter().map(|item| self.resolve(item)).collect::<Result<_>>()?,
+            Value::Array(items) => {
+                items.iter().map(|item| self.replace_references(item)).collect::<Result<_>>()?
+            }
             other => other.clone(),
         })
     }
 
-    /// Gives an `Fn::Sub` a variable for each of the resources that its text names.
-    fn substitute(&self, argument: &Value) -> Result<Value> {
+    /// Gives an `Fn::Sub` a variable for each reference to a forgotten resource in its text.
+    fn replace_references_in_sub(&self, argument: &Value) -> Result<Value> {
         let (text, variables) = match argument {
             Value::Array(items) => {
                 (items.first().unwrap_or(argument), items.get(1).cloned().unwrap_or_default())
             }
             text => (text, Value::Null),
         };
-        let mut variables = match self.resolve(&variables)? {
+        let mut variables = match self.replace_references(&variables)? {
             Value::Object(variables) => variables,
             _ => Map::new(),
         };
@@ -145,11 +161,11 @@ impl Forgotten<'_> {
         })
     }
 
-    /// Returns the value on record of `LogicalId` or `LogicalId.Attribute`, or `None` if it is not of these resources.
+    /// Returns the value on record of `LogicalId` or `LogicalId.Attribute`, or `None` if that resource is not forgotten.
     fn value(&self, name: &str) -> Result<Option<Value>> {
         let (logical_id, attribute) =
             name.split_once('.').map_or((name, None), |(id, name)| (id, Some(name)));
-        if !self.has(logical_id) {
+        if !self.is_forgotten(logical_id) {
             return Ok(None);
         }
         let location = self.path.join(logical_id);

@@ -32,7 +32,7 @@ type ReadFile<'a> = dyn FnMut(&Value) -> Result<Option<Object>> + 'a;
 /// What became of a template that includes files.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Included<Files> {
-    /// The template with the files in their places.
+    /// The template with the content of the files instead of the calls.
     Template(Vec<u8>),
     /// The files that have to be read first.
     Missing(Files),
@@ -51,7 +51,7 @@ pub(crate) fn include_assets(
     let Some(document) = parse_if_including(template) else { return Ok(None) };
 
     let mut missing = BTreeSet::new();
-    let template = fill_template(document, &mut |location| {
+    let template = expand_template(document, &mut |location| {
         let Some(path) = file_published_at(location, manifests) else { return Ok(None) };
         let Some(file) = documents.get(&path) else {
             missing.insert(path);
@@ -74,7 +74,7 @@ pub(super) fn include_downloads(
     evaluate: impl Fn(&Value) -> Option<String>,
 ) -> Result<Included<Vec<TemplateUrl>>> {
     let mut missing = Vec::new();
-    let template = fill_template(document, &mut |location| {
+    let template = expand_template(document, &mut |location| {
         let uri = evaluate(location).ok_or_else(|| unknown_location(location))?;
         let Some(file) = downloads.get(&uri) else {
             missing.push(TemplateUrl::from_s3_uri(&uri)?);
@@ -96,7 +96,7 @@ pub(super) fn include_downloads(
 /// Returns a template as if the files that it still includes were empty.
 pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
     let Some(document) = parse_if_including(template) else { return Cow::Borrowed(template) };
-    fill_template(document, &mut |_| Ok(Some(Object::new()))).map_or(Cow::Borrowed(template), Cow::Owned)
+    expand_template(document, &mut |_| Ok(Some(Object::new()))).map_or(Cow::Borrowed(template), Cow::Owned)
 }
 
 /// Parses a template if it includes a file.
@@ -135,9 +135,10 @@ fn calls_only_include(fields: &Object) -> bool {
     !all.is_empty() && all.iter().all(is_include)
 }
 
-fn fill_template(document: Object, read: &mut ReadFile<'_>) -> Result<Vec<u8>> {
+/// Replaces all calls of `AWS::Include` in a template, in `Fn::Transform` and in the section `Transform`.
+fn expand_template(document: Object, read: &mut ReadFile<'_>) -> Result<Vec<u8>> {
     let mut template = Value::Object(document);
-    fill(&mut template, read)?;
+    expand_includes(&mut template, read)?;
     if let Value::Object(sections) = &mut template {
         replace_calls(sections, SECTION, read)?;
     }
@@ -145,11 +146,12 @@ fn fill_template(document: Object, read: &mut ReadFile<'_>) -> Result<Vec<u8>> {
     Ok(template.to_string().into_bytes())
 }
 
-fn fill(value: &mut Value, read: &mut ReadFile<'_>) -> Result<()> {
+/// Replaces each `Fn::Transform` that only includes files, the innermost first.
+fn expand_includes(value: &mut Value, read: &mut ReadFile<'_>) -> Result<()> {
     match value {
-        Value::Array(items) => items.iter_mut().try_for_each(|item| fill(item, read)),
+        Value::Array(items) => items.iter_mut().try_for_each(|item| expand_includes(item, read)),
         Value::Object(fields) => {
-            fields.values_mut().try_for_each(|field| fill(field, read))?;
+            fields.values_mut().try_for_each(|field| expand_includes(field, read))?;
             if calls_only_include(fields) { replace_calls(fields, FUNCTION, read) } else { Ok(()) }
         }
         _ => Ok(()),
@@ -171,6 +173,7 @@ fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Res
             call[CONTENT] = Value::Object(content);
         }
     }
+    // While a file is missing, the calls stay, and keep the files that have been read.
     if includes.iter().any(|call| call.get(CONTENT).is_none()) {
         includes.extend(other_macros);
         fields.insert(key.to_owned(), Value::Array(includes));
@@ -182,6 +185,7 @@ fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Res
     } else {
         fields.insert(key.to_owned(), Value::Array(other_macros));
     }
+    // A field of a file replaces one of the same name, and moves to the end.
     for (name, field) in includes.iter().filter_map(|call| call[CONTENT].as_object()).flatten() {
         fields.shift_remove(name);
         fields.insert(name.clone(), field.clone());

@@ -1,5 +1,9 @@
-//! Finds the templates that the assembly does not have in their final form, and takes them: those whose
-//! [macros] CloudFormation has to run, those that include files from S3, and those of nested stacks that lie in S3.
+//! Completes the templates that the assembly does not have in their final form: those whose [macros] CloudFormation has to run, those
+//! that include files from S3, and those of nested stacks that lie in S3.
+//!
+//! The caller works in rounds. It asks [`SelectedStack::missing_templates`] what can be done now, does that, and hands the results back
+//! with [`SelectedStack::set_expanded`] and [`SelectedStack::set_downloaded`]. A completed template may reveal further nested stacks,
+//! so it repeats that until nothing is missing.
 
 use std::collections::BTreeMap;
 
@@ -93,18 +97,23 @@ impl SelectedStack {
 
     /// Returns the names of the macros that the stack itself provides.
     pub fn provided_macros(&self) -> Vec<String> {
-        let documents = self.templates().filter_map(|(_, template)| parse_document(template).ok());
-        let of = |document: Map<String, Value>| -> Vec<String> {
-            let resources =
-                document.get("Resources").and_then(Value::as_object).into_iter().flat_map(Map::values);
-            let macros = resources.filter(|resource| resource["Type"] == resource_types::MACRO);
-            macros.filter_map(|resource| resource["Properties"]["Name"].as_str().map(str::to_owned)).collect()
-        };
-        documents.flat_map(of).collect()
+        let mut names = Vec::new();
+        for (_, template) in self.templates() {
+            let Ok(document) = parse_document(template) else { continue };
+            let Some(resources) = document.get("Resources").and_then(Value::as_object) else { continue };
+            for resource in resources.values() {
+                if resource["Type"] == resource_types::MACRO
+                    && let Some(name) = resource["Properties"]["Name"].as_str()
+                {
+                    names.push(name.to_owned());
+                }
+            }
+        }
+        names
     }
 
-    /// Gives the parameters of the stack their values for its macros. Those that the run does not give are fixed from now on, so
-    /// that the deploy has the same ones, whatever another run records meanwhile.
+    /// Gives the parameters of the stack their values for its macros. Values from the record and defaults are copied into the stack, so
+    /// that the deploy uses the same values as the macros, whatever another run records meanwhile.
     ///
     /// Fails as [`macros::parameters`].
     pub fn bind_for_macros(
@@ -116,17 +125,17 @@ impl SelectedStack {
         for (name, value) in bound.stored() {
             if matches!(bound.sources.get(&name), Some(ParameterOrigin::Previous | ParameterOrigin::Default))
             {
-                self.parameters.insert(name, as_text(&value));
+                self.parameters.insert(name, parameter_text(&value));
             }
         }
         Ok(bound)
     }
 
-    /// Refuses the values of parameters that a renamed stack inherits, if its macros have run with others.
+    /// Fails if a renamed stack inherits a parameter value from its old name, but its macros have run with a different default.
     pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
         let differs = |(name, value): &(&String, &Value)| {
             bound.sources.get(*name) == Some(&ParameterOrigin::Default)
-                && self.parameters.get(*name).is_some_and(|used| *used != as_text(value))
+                && self.parameters.get(*name).is_some_and(|used| *used != parameter_text(value))
         };
         let Some((name, _)) = inherited.iter().find(differs) else { return Ok(()) };
         let message = format!(
@@ -144,12 +153,13 @@ impl SelectedStack {
     /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for another macro.
     pub fn missing_templates(&self, known: KnownValues<'_>, allowed: &[String]) -> Result<MissingTemplates> {
         let mut parents = BTreeMap::<&StackPath, Parent<'_>>::new();
-        let mut next = MissingTemplates::default();
+        let mut missing = MissingTemplates::default();
         for (path, template) in self.templates() {
             let key = path.record_key(&self.key());
             let (parent, logical_id) = path.address().parts();
             let bound = match parents.get(&parent) {
                 _ if path.is_root() => known.parameters.clone(),
+                // The parent is not complete yet.
                 None => continue,
                 Some(parent) => {
                     let bound = parent.passed(&logical_id).and_then(|passed| {
@@ -160,32 +170,33 @@ impl SelectedStack {
                     bound.unwrap_or_default()
                 }
             };
+
             if let Some(document) = parse_if_including(template) {
                 let pseudo = self.pseudo_at(path);
                 let evaluate = |location: &Value| partial::known_text(location, &document, &bound, &pseudo);
                 let included = include_downloads(document.clone(), known.included_files, evaluate)
                     .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
                 match included {
-                    Included::Template(template) => next.completed.push((path.to_owned(), template)),
+                    Included::Template(template) => missing.completed.push((path.to_owned(), template)),
                     Included::Missing(urls) => {
-                        next.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
+                        missing.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
                     }
                 }
             } else if macros::needed(template).is_empty() {
                 let template = Template::parse(template, key.stack.as_str())?;
                 // The check of the whole stack reports what cannot be evaluated.
                 if let Ok(parent) = Parent::new(&template, bound, self.pseudo_at(path), known.lookups) {
-                    self.find_downloads(path, &parent, known, &mut next)?;
+                    self.find_downloads(path, &parent, known, &mut missing)?;
                     parents.insert(path, parent);
                 }
             } else {
                 let expansion = Expansion::new(template, key.stack.as_str(), &bound)?
                     .with_loops_expanded(&bound, &self.pseudo_at(path))?;
                 check_allowed(&expansion, allowed)?;
-                next.expansions.push((path.to_owned(), expansion));
+                missing.expansions.push((path.to_owned(), expansion));
             }
         }
-        Ok(next)
+        Ok(missing)
     }
 
     /// Adds the missing templates of the stacks that are nested directly in the one at `path`.
@@ -194,7 +205,7 @@ impl SelectedStack {
         path: &StackPath,
         parent: &Parent<'_>,
         known: KnownValues<'_>,
-        next: &mut MissingTemplates,
+        missing: &mut MissingTemplates,
     ) -> Result<()> {
         for logical_id in parent.nested_stacks() {
             let nested = path.child(&logical_id);
@@ -203,17 +214,18 @@ impl SelectedStack {
             }
             let reads = parent.reads_of_url(&logical_id).unwrap_or_default();
             if !known.reads.includes(&reads) {
-                next.reads.extend(reads);
+                missing.reads.extend(reads);
             } else if let Ok(Some(url)) = parent.url(&logical_id, known.imports) {
                 let location =
                     TemplateLocation::stack(path.record_key(&self.key()).stack.as_str()).at(&logical_id);
                 let url = TemplateUrl::parse(&url).map_err(|error| error.location(&location))?;
-                next.downloads.push((nested, url));
+                missing.downloads.push((nested, url));
             }
         }
         Ok(())
     }
 
+    /// Returns the pseudo parameters of the stack at a path.
     fn pseudo_at(&self, path: &StackPath) -> PseudoParameters {
         let mut pseudo = pseudo(&path.record_key(&self.key()), &self.account, &self.notification_arns);
         pseudo.stack_name = flatten(&pseudo.stack_name);
@@ -247,7 +259,8 @@ impl SelectedStack {
     }
 }
 
-fn as_text(value: &Value) -> String {
+/// Returns the value of a parameter as a manifest has it, with commas between the items of a list.
+fn parameter_text(value: &Value) -> String {
     crate::json::listed(value).iter().filter_map(scalar).collect::<Vec<_>>().join(",")
 }
 

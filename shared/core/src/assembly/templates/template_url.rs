@@ -49,12 +49,15 @@ impl TemplateUrl {
         })
     }
 
+    /// Parses `https://BUCKET.s3.REGION.amazonaws.com/KEY` and `https://s3.REGION.amazonaws.com/BUCKET/KEY`. The region may also be
+    /// missing, or follow `s3-`.
     fn parse_s3(url: &str) -> Option<Self> {
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         let rest = address.strip_prefix("https://").or_else(|| address.strip_prefix("http://"))?;
         let (host, path) = rest.split_once('/')?;
+
+        // The last label `s3` begins the endpoint, because the name of a bucket may have such a label too.
         let labels: Vec<&str> = host.split('.').collect();
-        // The name of a bucket may have such a label too.
         let service = labels.iter().rposition(|label| *label == "s3" || label.starts_with("s3-"))?;
         let (bucket, endpoint) = labels.split_at(service);
         let mut labels = endpoint.iter().map(|label| label.strip_prefix("s3-").unwrap_or(label));
@@ -64,6 +67,8 @@ impl TemplateUrl {
         if !host.ends_with(&format!(".{suffix}")) {
             return None;
         }
+
+        // If the host has no bucket, the path begins with it.
         let (bucket, key) = match bucket {
             [] => path.split_once('/').map(|(bucket, key)| (bucket.to_owned(), key))?,
             labels => (labels.join("."), path),
@@ -71,13 +76,10 @@ impl TemplateUrl {
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let version = query.split('&').find_map(|pair| pair.strip_prefix("versionId=")).map(decode);
         let key = decode(&key.replace('+', " "));
-        (!bucket.is_empty() && !key.is_empty()).then(|| Self {
-            url: address.to_owned(),
-            bucket,
-            key,
-            version,
-            region,
-        })
+        if bucket.is_empty() || key.is_empty() {
+            return None;
+        }
+        Some(Self { url: address.to_owned(), bucket, key, version, region })
     }
 }
 

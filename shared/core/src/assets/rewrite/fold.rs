@@ -153,8 +153,9 @@ pub(super) fn may_contain_text(value: &Value) -> bool {
         Value::Array(_) => true,
         Value::Object(fields) => match function_call(fields) {
             Some((name, argument)) => {
-                let names = matches!(function_kind(name), FunctionKind::Names) || name == "Fn::FindInMap";
-                !names && !argument.is_string()
+                let takes_only_names =
+                    matches!(function_kind(name), FunctionKind::Names) || name == "Fn::FindInMap";
+                !takes_only_names && !argument.is_string()
             }
             None => true,
         },
@@ -196,11 +197,11 @@ pub(super) fn may_be_no_value(item: &Value) -> bool {
 
 /// Returns the delimiter and the items of a `Fn::Join` that [`has_optional_items`].
 pub(super) fn join_with_optional_items(fields: &mut Map<String, Value>) -> Option<(String, &mut Vec<Value>)> {
-    let is_one = function_call(fields).is_some_and(|(name, argument)| {
+    let has_such_items = function_call(fields).is_some_and(|(name, argument)| {
         name == "Fn::Join"
             && join_arguments(argument).is_some_and(|(delimiter, items)| has_optional_items(delimiter, items))
     });
-    if !is_one {
+    if !has_such_items {
         return None;
     }
     match fields.values_mut().next()?.as_array_mut()?.as_mut_slice() {

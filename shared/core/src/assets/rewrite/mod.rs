@@ -6,6 +6,9 @@
 //! An expression without a name stays byte for byte as it is. One with a name is replaced by a `Fn::Join` of
 //! the texts and the remaining expressions.
 //!
+//! For example, `{"Fn::Sub": "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}"}` becomes the literal name of cdkd's bucket.
+//! The *neighbours* of a value are the texts that will stand directly before and after it once the enclosing expression is evaluated.
+//!
 //! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
 
 mod fold;
@@ -46,7 +49,7 @@ pub struct Rewritten {
     /// References to the old storage that were left unchanged, because they do not refer to an asset. Each
     /// has the logical id of its resource or the name of its output.
     pub left: Vec<(String, String)>,
-    /// Those of them that ought to refer to an asset, because the metadata of the resource says so.
+    /// Those of the references in `left` that ought to refer to an asset, because the metadata of their resource says so.
     pub missing: Vec<(String, String)>,
 }
 
@@ -58,6 +61,8 @@ impl AssetRedirections {
         if self.is_empty() {
             return rewritten;
         }
+
+        // The mappings are taken out for the time being, so that they can be read while the other sections are changed.
         let mappings = template.get_mut("Mappings").map(Value::take);
         let mut rewriter = Rewriter {
             table: self,
@@ -124,17 +129,22 @@ struct ConstantText {
 }
 
 impl ConstantText {
-    /// Adjusts the ranges of parameters after names in the text have been replaced. A parameter that was a
-    /// part of a name is forgotten.
+    /// Adjusts the ranges of parameters after names in the text have been replaced. `redirected` has the old range and the new length of
+    /// each name. A parameter that was a part of a name is forgotten.
     fn adjust_parameters(&mut self, redirected: &[(Range<usize>, usize)]) {
-        self.parameters.retain(|(own, _)| {
-            redirected.iter().all(|(range, _)| own.end <= range.start || range.end <= own.start)
+        self.parameters.retain(|(parameter, _)| {
+            redirected.iter().all(|(range, _)| parameter.end <= range.start || range.end <= parameter.start)
         });
-        for (own, _) in &mut self.parameters {
-            let before = redirected.iter().filter(|(range, _)| range.end <= own.start);
-            let (removed, added) =
-                before.fold((0, 0), |(removed, added), (range, len)| (removed + range.len(), added + len));
-            *own = own.start + added - removed..own.end + added - removed;
+        for (parameter, _) in &mut self.parameters {
+            let mut removed = 0;
+            let mut added = 0;
+            for (range, new_length) in redirected {
+                if range.end <= parameter.start {
+                    removed += range.len();
+                    added += new_length;
+                }
+            }
+            *parameter = parameter.start + added - removed..parameter.end + added - removed;
         }
     }
 
@@ -168,7 +178,7 @@ struct Rewriter<'w> {
 const NOT_CONSTANT: u8 = 0xFF;
 
 impl Rewriter<'_> {
-    /// Returns the references in a value that would be left unchanged.
+    /// Returns the references in a value that would be left unchanged. This is a trial run, whose other results are discarded.
     fn references_left_in(&mut self, mut value: Value) -> Vec<(String, String)> {
         let rewritten = std::mem::take(self.rewritten);
         self.redirect_value(&mut value, &Neighbour::NOTHING, &Neighbour::NOTHING);
@@ -187,14 +197,14 @@ impl Rewriter<'_> {
                     // The first argument is the name of a condition or an index. `Fn::Select` has the values
                     // in a list of their own.
                     let choices = list.into_iter().flatten().skip(1);
-                    let mut any = false;
+                    let mut is_changed = false;
                     for choice in choices {
-                        any |= match choice {
+                        is_changed |= match choice {
                             Value::Array(items) => self.redirect_each(items, before, after),
                             choice => self.redirect_value(choice, before, after),
                         };
                     }
-                    any
+                    is_changed
                 }
                 Some(FunctionKind::Names) => false,
                 Some(FunctionKind::Other) | None => {
@@ -211,11 +221,11 @@ impl Rewriter<'_> {
         before: &Neighbour<'_>,
         after: &Neighbour<'_>,
     ) -> bool {
-        let mut any = false;
+        let mut is_changed = false;
         for value in values {
-            any |= self.redirect_value(value, before, after);
+            is_changed |= self.redirect_value(value, before, after);
         }
-        any
+        is_changed
     }
 
     /// Redirects the references in a text. Returns the same as [`AssetRedirections::redirect`].
@@ -247,6 +257,7 @@ impl Rewriter<'_> {
         if let Some((delimiter, items)) = value.as_object_mut().and_then(join_with_optional_items) {
             return self.redirect_optional_items(&delimiter, items, before, after);
         }
+        // The expression cannot be split into texts, so its arguments are treated one by one.
         if !self.evaluator.is_sequence(value) {
             return match value.as_object_mut().and_then(|fields| fields.iter_mut().next()) {
                 Some((name, Value::Array(list))) => match list.as_mut_slice() {
@@ -263,34 +274,37 @@ impl Rewriter<'_> {
         }
 
         let items = self.join_items(value);
-        let mut new = Vec::with_capacity(items.len());
-        let mut any = false;
+        let mut rewritten_items = Vec::with_capacity(items.len());
+        let mut is_changed = false;
         for (n, item) in items.iter().enumerate() {
-            let left = n.checked_sub(1).and_then(|n| items.get(n));
-            let left = neighbour(left, n == 1, before, |text, outer| format!("{outer}{text}"));
-            let right = items.get(n + 1);
-            let right = neighbour(right, n + 2 == items.len(), after, |text, outer| format!("{text}{outer}"));
+            let previous = n.checked_sub(1).and_then(|n| items.get(n));
+            let previous_is_first = n == 1;
+            let left = neighbour(previous, previous_is_first, before, |text, outer| format!("{outer}{text}"));
 
-            new.push(match item {
+            let next_is_last = n + 2 == items.len();
+            let right =
+                neighbour(items.get(n + 1), next_is_last, after, |text, outer| format!("{text}{outer}"));
+
+            rewritten_items.push(match item {
                 JoinItem::Text(constant) => {
                     let mut constant = constant.clone();
                     let redirected = self.redirect_text(&mut constant.text, &left, &right);
-                    any |= !redirected.is_empty();
+                    is_changed |= !redirected.is_empty();
                     constant.adjust_parameters(&redirected);
                     JoinItem::Text(constant)
                 }
                 JoinItem::Expression(expression) => {
                     let mut expression = expression.clone();
-                    any |= self.redirect_value(&mut expression, &left, &right);
+                    is_changed |= self.redirect_value(&mut expression, &left, &right);
                     JoinItem::Expression(expression)
                 }
             });
         }
 
-        if any {
-            *value = join(new);
+        if is_changed {
+            *value = join(rewritten_items);
         }
-        any
+        is_changed
     }
 
     /// Redirects the references in the items of a `Fn::Join` that may leave some of them out. Each item is
@@ -305,24 +319,25 @@ impl Rewriter<'_> {
         let delimiter = Neighbour { text: delimiter.into(), continues_unknown: true };
         // If all items between an item and the end of the list may be left out, the item may be next to the
         // text outside of the list. Then its neighbour is unknown.
-        let first = items.iter().take_while(|item| may_be_no_value(item)).count();
-        let last = items.len() - items.iter().rev().take_while(|item| may_be_no_value(item)).count();
+        let leading_optional = items.iter().take_while(|item| may_be_no_value(item)).count();
+        let end_of_required =
+            items.len() - items.iter().rev().take_while(|item| may_be_no_value(item)).count();
         let count = items.len();
-        let mut any = false;
+        let mut is_changed = false;
         for (n, item) in items.iter_mut().enumerate() {
             let left = match n {
                 0 => before,
-                n if n <= first && !before.is_nothing() => &Neighbour::UNKNOWN,
+                n if n <= leading_optional && !before.is_nothing() => &Neighbour::UNKNOWN,
                 _ => &delimiter,
             };
             let right = match n + 1 {
                 n if n == count => after,
-                n if n >= last && !after.is_nothing() => &Neighbour::UNKNOWN,
+                n if n >= end_of_required && !after.is_nothing() => &Neighbour::UNKNOWN,
                 _ => &delimiter,
             };
-            any |= self.redirect_value(item, left, right);
+            is_changed |= self.redirect_value(item, left, right);
         }
-        any
+        is_changed
     }
 
     /// Redirects the references in the lists from which a `Fn::If` chooses the items of a `Fn::Join`. Each
@@ -337,21 +352,21 @@ impl Rewriter<'_> {
     ) -> bool {
         if let Value::Array(items) = parts {
             let mut whole = json!({ "Fn::Join": [delimiter, std::mem::take(items)] });
-            let any = self.redirect_expression(&mut whole, before, after);
-            *parts = if any {
+            let is_changed = self.redirect_expression(&mut whole, before, after);
+            *parts = if is_changed {
                 json!([whole])
             } else {
                 whole.pointer_mut("/Fn::Join/1").map(Value::take).unwrap_or_default()
             };
-            return any;
+            return is_changed;
         }
         match parts.get_mut("Fn::If").and_then(Value::as_array_mut) {
             Some(choices) => {
-                let mut any = false;
+                let mut is_changed = false;
                 for choice in choices.iter_mut().skip(1) {
-                    any |= self.redirect_chosen_lists(delimiter, choice, before, after);
+                    is_changed |= self.redirect_chosen_lists(delimiter, choice, before, after);
                 }
-                any
+                is_changed
             }
             None => self.redirect_value(parts, &Neighbour::NOTHING, &Neighbour::NOTHING),
         }
@@ -362,17 +377,17 @@ impl Rewriter<'_> {
     fn may_contain_name(&mut self, value: &Value) -> bool {
         let scratch = &mut self.scratch;
         scratch.clear();
-        let mut has_parts = false;
+        let mut has_nested_text = false;
         self.evaluator.for_each_fragment(value, &mut |fragment| match fragment {
             Fragment::Text(text) => scratch.extend_from_slice(text.as_bytes()),
             Fragment::Parameter { value, .. } => scratch.extend_from_slice(value.as_bytes()),
             Fragment::Variable(_) => scratch.push(NOT_CONSTANT),
             Fragment::Expression(part) => {
                 scratch.push(NOT_CONSTANT);
-                has_parts |= may_contain_text(part);
+                has_nested_text |= may_contain_text(part);
             }
         });
-        has_parts || self.table.may_contain_name(scratch)
+        has_nested_text || self.table.may_contain_name(scratch)
     }
 
     /// Splits an expression into the items of a `Fn::Join`. No two texts are next to each other.
@@ -401,19 +416,19 @@ impl Rewriter<'_> {
     }
 }
 
-/// Returns the neighbour on one side of an item. It is the next item on that side. If that one is the last,
-/// the neighbour of the whole expression follows.
+/// Returns the neighbour on one side of an item. `item` is the next item on that side, and `is_last` says that no other comes after it.
+/// Then `outer`, the neighbour of the whole expression, is added to its text by `concatenate`.
 fn neighbour<'e>(
     item: Option<&JoinItem>,
     is_last: bool,
     outer: &Neighbour<'e>,
-    with: impl Fn(&str, &str) -> String,
+    concatenate: impl Fn(&str, &str) -> String,
 ) -> Neighbour<'e> {
     match item {
         None => outer.clone(),
         Some(JoinItem::Expression(_)) => Neighbour::UNKNOWN,
         Some(JoinItem::Text(constant)) if is_last => Neighbour {
-            text: with(&constant.text, &outer.text).into(),
+            text: concatenate(&constant.text, &outer.text).into(),
             continues_unknown: outer.continues_unknown,
         },
         // Adjacent texts have been merged, so something that is not constant follows this one.

@@ -1,5 +1,7 @@
-//! CDK gives a stack a role for each other account that reads its outputs. The role may only call `DescribeStacks`, and only the
-//! CloudFormation role of the reading stack may assume it.
+//! Lets the cdkd of another account read the outputs of a stack.
+//!
+//! CDK gives a stack a *reader role* for each other account that reads its outputs. The role may only call `DescribeStacks`, and only
+//! the CloudFormation role of the reading stack may assume it. cdkd adds the role of that account's `resolve` function to the trust policy.
 //!
 //! Source: the templates that aws-cdk-lib 2.278.0 writes for a weak reference between two accounts.
 
@@ -40,7 +42,7 @@ pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
     is_changed.then(|| template.to_string().into_bytes())
 }
 
-/// Changes a statement, unless it has another form than that of CDK.
+/// Changes one statement of a trust policy. Returns `None` and changes nothing if the statement does not have the form that CDK writes.
 fn admit_cdkd(statement: &mut Value) -> Option<()> {
     if statement["Effect"] != "Allow" || statement.get("Condition").is_some() {
         return None;
@@ -49,6 +51,7 @@ fn admit_cdkd(statement: &mut Value) -> Option<()> {
         Value::Array(several) => several.clone(),
         one => vec![one.clone()],
     };
+
     let mut accounts = Vec::new();
     let mut roles = Vec::new();
     for principal in &principals {
@@ -61,6 +64,7 @@ fn admit_cdkd(statement: &mut Value) -> Option<()> {
             roles.push(json!({ "Fn::Sub": format!("{account}:role/*cdkd-ResolveRole-*") }));
         }
     }
+
     statement["Principal"]["AWS"] = accounts.into();
     statement["Condition"] = json!({ "ArnLike": { "aws:PrincipalArn": roles } });
     Some(())

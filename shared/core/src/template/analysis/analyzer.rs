@@ -1,4 +1,7 @@
 //! Analyzes expressions without evaluating them: their form, and the names that they refer to.
+//!
+//! A caller creates an [`Analyzer`], lets it visit expressions, and then reads its public fields. For `{"Fn::GetAtt": ["Queue", "Arn"]}`,
+//! `references` gets `Queue`. Each file in `intrinsic` has a function `analyze`, which checks the arguments and calls back into here.
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};

@@ -1,4 +1,7 @@
-//! Finds what templates do with an attribute that they could not do with a reference to it.
+//! Finds the uses of an attribute that would not work if its value were replaced by a dynamic reference.
+//!
+//! There are two: `Fn::Split` would split the reference instead of the value, and one dynamic reference cannot be part of another.
+//! The search compares the JSON text of expressions, so it may report a use that is none.
 
 use std::collections::BTreeSet;
 
@@ -8,53 +11,63 @@ use crate::address::ResourceAddress;
 use crate::secrets::dynamic_reference::{HEAD, TAIL};
 use crate::template::{StackTree, Template};
 
+/// How templates use one attribute of one resource.
 #[derive(Default)]
 pub(crate) struct AttributeUses {
-    /// The delimiters at which it may be split.
+    /// The delimiters at which the attribute may be split.
     pub delimiters: BTreeSet<String>,
-    /// Whether it is a part of a dynamic reference, and so of the name of a secret or a parameter.
+    /// Whether the attribute is part of a dynamic reference, and so of the name of a secret or a parameter.
     pub names_secret: bool,
 }
 
 impl AttributeUses {
+    /// Searches the stack of the resource. If that passes the attribute to a nested stack, all stacks of the tree are searched.
     pub fn find(tree: &StackTree<'_>, address: &ResourceAddress, attribute: &str) -> Self {
-        let (own_path, logical_id) = address.parts();
-        let forms = [json!([logical_id, attribute]).to_string(), format!("{logical_id}.{attribute}")];
-        let mentions = |text: &str| forms.iter().any(|form| text.contains(form.as_str()));
+        let (owning_path, logical_id) = address.parts();
+        let spellings = [json!([logical_id, attribute]).to_string(), format!("{logical_id}.{attribute}")];
+        let mentions_attribute =
+            |text: &str| spellings.iter().any(|spelling| text.contains(spelling.as_str()));
 
         let mut uses = Self::default();
-        let Ok(own) = tree.stack(&own_path) else { return uses };
-        let is_passed_on = own.nested_resources().any(|(_, nested)| mentions(&nested.properties.to_string()));
+        let Ok(owning_stack) = tree.stack(&owning_path) else { return uses };
+        let is_passed_on = owning_stack
+            .nested_resources()
+            .any(|(_, nested)| mentions_attribute(&nested.properties.to_string()));
         if is_passed_on {
             // The parameter may be a list.
             uses.delimiters.insert(",".to_owned());
         }
 
-        for (path, stack) in tree.stacks().filter(|(path, _)| is_passed_on || *path == own_path) {
-            let has_it = |text: &str| {
-                if path == own_path {
-                    return mentions(text);
+        for (path, stack) in tree.stacks().filter(|(path, _)| is_passed_on || *path == owning_path) {
+            let may_contain_attribute = |text: &str| {
+                if path == owning_path {
+                    return mentions_attribute(text);
                 }
+                // In another stack, any parameter may carry the attribute.
                 stack.template.parameters.keys().any(|name| text.contains(name.as_str()))
             };
             for expression in expressions(&stack.template) {
-                uses.add_delimiters(expression, &has_it);
-                uses.names_secret |= references(&expression.to_string()).any(mentions);
+                uses.add_delimiters(expression, &may_contain_attribute);
+                uses.names_secret |= dynamic_references(&expression.to_string()).any(mentions_attribute);
             }
         }
         uses
     }
 
-    fn add_delimiters(&mut self, expression: &Value, has_it: &dyn Fn(&str) -> bool) {
+    fn add_delimiters(&mut self, expression: &Value, may_contain_attribute: &dyn Fn(&str) -> bool) {
         if let Some(delimiter) = expression["Fn::Split"][0].as_str()
-            && has_it(&expression["Fn::Split"][1].to_string())
+            && may_contain_attribute(&expression["Fn::Split"][1].to_string())
         {
             self.delimiters.insert(delimiter.to_owned());
         }
 
         match expression {
-            Value::Array(items) => items.iter().for_each(|item| self.add_delimiters(item, has_it)),
-            Value::Object(members) => members.values().for_each(|member| self.add_delimiters(member, has_it)),
+            Value::Array(items) => {
+                items.iter().for_each(|item| self.add_delimiters(item, may_contain_attribute))
+            }
+            Value::Object(members) => {
+                members.values().for_each(|member| self.add_delimiters(member, may_contain_attribute))
+            }
             _ => {}
         }
     }
@@ -65,7 +78,7 @@ fn expressions(template: &Template) -> impl Iterator<Item = &Value> {
     properties.chain(template.outputs.values().map(|output| &output.value))
 }
 
-/// Returns what stands inside of the dynamic references in the JSON of an expression, also if `Fn::Join` puts them together.
-fn references(expression: &str) -> impl Iterator<Item = &str> {
+/// Returns the content of each dynamic reference in the JSON of an expression, also if `Fn::Join` puts the reference together.
+fn dynamic_references(expression: &str) -> impl Iterator<Item = &str> {
     expression.split(HEAD).skip(1).filter_map(|rest| rest.split(TAIL).next())
 }

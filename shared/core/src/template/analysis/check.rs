@@ -84,13 +84,14 @@ fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
 /// Refuses a resource that has the name of a parameter, because a `Ref` would mean either of them.
 fn check_names(template: &Template, root: &TemplateLocation) -> Vec<Error> {
     let location = root.down("Resources");
-    let both = template.resources.keys().filter(|name| template.parameters.contains_key(name.as_str()));
-    both.map(|name| {
-        Error::new(Code::InvalidTemplate, format!("a resource and a parameter are both called `{name}`"))
-            .hint("rename one of them")
-            .location(&location.down(name.as_str()))
-    })
-    .collect()
+    let clashing = template.resources.keys().filter(|name| template.parameters.contains_key(name.as_str()));
+    clashing
+        .map(|name| {
+            Error::new(Code::InvalidTemplate, format!("a resource and a parameter are both called `{name}`"))
+                .hint("rename one of them")
+                .location(&location.down(name.as_str()))
+        })
+        .collect()
 }
 
 /// Checks the form of dynamic references in the values of parameters.
@@ -100,8 +101,8 @@ fn check_references_in_parameters<'b>(
 ) -> impl Iterator<Item = Error> + use<'b> {
     let location = root.down("Parameters");
     bound.values.iter().filter_map(move |(name, value)| {
-        let wrong = value.secrets().into_iter().filter_map(|secret| reference::check(&secret.token).err());
-        Error::all(wrong.collect()).err().map(|error| error.location(&location.down(name.as_str())))
+        let errors = value.secrets().into_iter().filter_map(|secret| reference::check(&secret.token).err());
+        Error::all(errors.collect()).err().map(|error| error.location(&location.down(name.as_str())))
     })
 }
 
@@ -214,20 +215,20 @@ fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
         }
         let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
         analyzer.visit_expression(&output.value, &here.key("Value"));
-        let mut found = analyzer.errors;
-        if found.is_empty() {
-            analyzer.cross_stack_calls.iter().for_each(|read| read.check(scope, &mut found));
+        let mut output_errors = analyzer.errors;
+        if output_errors.is_empty() {
+            analyzer.cross_stack_calls.iter().for_each(|read| read.check(scope, &mut output_errors));
         }
         // A literal name is used as it is, even if it looks like a dynamic reference (requirement E3).
         if let Some(name) = output.export_name.as_ref().filter(|name| !name.is_string()) {
             let mut analyzer = Analyzer::new(template, scope.conditions, Context::ExportName);
             analyzer.visit_expression(name, &here.key("Export").key("Name"));
-            found.append(&mut analyzer.errors);
+            output_errors.append(&mut analyzer.errors);
         }
-        if found.is_empty() {
-            found.extend(evaluate_output(name, output, scope, &location.down(name.as_str())).err());
+        if output_errors.is_empty() {
+            output_errors.extend(evaluate_output(name, output, scope, &location.down(name.as_str())).err());
         }
-        errors.append(&mut found);
+        errors.append(&mut output_errors);
     }
     errors
 }
@@ -275,8 +276,8 @@ impl Resources for Undeployed<'_> {
 /// handler, and those of a nested stack are its outputs.
 fn schema_with_attributes(type_name: &ResourceType) -> Option<Cow<'static, schema::TypeSchema>> {
     let is_nested = [APPLICATION, NESTED].contains(&type_name.as_str());
-    let others = is_nested || schema::is_custom(type_name) || schema::is_expanded(type_name);
-    if others { None } else { schema::lookup(type_name) }
+    let has_other_attributes = is_nested || schema::is_custom(type_name) || schema::is_expanded(type_name);
+    if has_other_attributes { None } else { schema::lookup(type_name) }
 }
 
 #[cfg(test)]

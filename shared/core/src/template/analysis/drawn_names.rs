@@ -1,5 +1,11 @@
-//! Finds the values of custom resources that name other resources. A handler may draw another value whenever it is asked to
-//! create its resource, and CloudFormation would then replace what has the old one.
+//! Finds the values of custom resources that other resources use as names or credentials.
+//!
+//! A handler may *draw* a new random value whenever it is asked to create its resource. For example, a bucket has
+//! `"BucketName": {"Fn::GetAtt": ["Suffix", "Name"]}`. If the custom resource `Suffix` is created a second time, the name may change,
+//! and CloudFormation would replace the bucket.
+//!
+//! The search starts at create-only properties, at credentials, and at outputs that other stacks read. From there it follows references
+//! back to custom resources, also through nested stacks and exports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +22,8 @@ use crate::template::syntax::sub::SubPart;
 /// Templates by the names of their stacks. A nested stack is called `Parent~LogicalId`.
 pub type Templates<'t> = BTreeMap<String, &'t Value>;
 
-/// A value of a custom resource on which a secret or a create-only property depends, or may depend in a stack that is not at hand.
+/// A value of a custom resource on which a credential or a create-only property depends. An output that other stacks read counts too,
+/// because their templates cannot be searched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrawnName {
     pub source: Source,
@@ -26,13 +33,13 @@ pub struct DrawnName {
     pub is_secret: bool,
 }
 
-/// A value that a stack reads whose template is not at hand.
+/// An export or output that is read by a stack whose template is not among the [`Templates`].
 pub enum ForeignRead {
     Export(String),
     Output { stack: String, name: String },
 }
 
-/// What `Ref` or `Fn::GetAtt` asks for.
+/// The target of a `Ref`, which has no `attribute`, or of an `Fn::GetAtt`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source {
     pub stack: String,
@@ -40,18 +47,17 @@ pub struct Source {
     pub attribute: Option<String>,
 }
 
-/// Returns each such value once. `counts` gets a stack and a logical id, and says whether that resource has to stay the same.
+/// Returns each drawn value once. `must_stay` gets a stack and a logical id, and says whether that resource has to stay the same.
 pub fn find(
     templates: &Templates<'_>,
     foreign_reads: &[ForeignRead],
-    counts: &dyn Fn(&str, &str) -> bool,
+    must_stay: &dyn Fn(&str, &str) -> bool,
 ) -> Vec<DrawnName> {
-    let mut search =
-        Search { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() };
+    let mut search = Search::new(templates);
     let mut names = Vec::new();
 
     for (stack, template) in templates {
-        for (logical_id, resource) in members(&template["Resources"]).filter(|(id, _)| counts(stack, id)) {
+        for (logical_id, resource) in members(&template["Resources"]).filter(|(id, _)| must_stay(stack, id)) {
             let Some(schema) = resource["Type"].as_str().and_then(schema::lookup) else { continue };
             if schema::is_custom(&schema.type_name) {
                 continue;
@@ -103,7 +109,7 @@ pub fn find(
     names
 }
 
-/// Returns the credentials that a resource sets, at any depth. A variable of the environment only passes one on.
+/// Returns the credentials that a resource sets, at any depth. Environment variables are skipped, because they only pass one on.
 fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
     let mut found: Vec<_> = properties.as_array().into_iter().flatten().flat_map(credentials_in).collect();
     for (name, member) in members(properties).filter(|(name, _)| !name.starts_with("Environment")) {
@@ -118,8 +124,7 @@ fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
 
 /// Returns the attributes of custom resources that go to a handler whose second create may do harm.
 pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
-    let mut search =
-        Search { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() };
+    let mut search = Search::new(templates);
 
     for (stack, template) in templates {
         for (_, resource) in members(&template["Resources"]) {
@@ -157,10 +162,15 @@ struct Search<'t> {
     templates: &'t Templates<'t>,
     seen: BTreeSet<Source>,
     seen_outputs: BTreeSet<(String, String)>,
+    /// The values of custom resources that the visits have reached, and that the caller has not taken yet.
     found: Vec<Source>,
 }
 
 impl<'t> Search<'t> {
+    fn new(templates: &'t Templates<'t>) -> Self {
+        Self { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() }
+    }
+
     fn template(&self, stack: &str) -> &'t Value {
         self.templates.get(stack).copied().unwrap_or(&Value::Null)
     }
@@ -195,7 +205,7 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// A name that is computed may be any.
+    /// Visits the outputs that may be exported under the `imported` name. A computed name, on either side, matches every name.
     fn visit_export(&mut self, imported: &Value) {
         for (stack, template) in self.templates {
             for (name, output) in members(&template["Outputs"]) {

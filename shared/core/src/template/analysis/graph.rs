@@ -32,14 +32,18 @@ pub fn dependencies(
     if let Some(error) = graph.cycle_error(template) {
         return Err(error);
     }
-    let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name.clone());
-    Ok(graph
-        .edges
-        .into_iter()
-        .map(|(logical_id, positions)| {
-            (logical_id.to_owned(), positions.into_iter().filter_map(name).collect())
-        })
-        .collect())
+
+    let mut by_resource = IndexMap::new();
+    for (logical_id, positions) in graph.edges {
+        let mut prerequisites = Vec::new();
+        for position in positions {
+            if let Some((prerequisite, _)) = template.resources.get_index(position) {
+                prerequisites.push(prerequisite.clone());
+            }
+        }
+        by_resource.insert(logical_id.to_owned(), prerequisites);
+    }
+    Ok(by_resource)
 }
 
 /// The dependency graph of the resources whose condition is true.
@@ -58,18 +62,18 @@ impl<'t> Graph<'t> {
         logical_id: &'t LogicalId,
         references: &[&LogicalId],
     ) {
-        let explicit = template.resources.get(logical_id).map(|resource| resource.depends_on.iter());
-        let explicit = explicit
-            .into_iter()
-            .flatten()
-            .map(String::as_str)
-            .filter(|target| exists(template, conditions, target));
-        let mut positions: Vec<usize> = references
-            .iter()
-            .map(|logical_id| logical_id.as_str())
-            .chain(explicit)
-            .filter_map(|target| template.resources.get_index_of(target))
-            .collect();
+        let mut positions = Vec::new();
+        for target in references {
+            positions.extend(template.resources.get_index_of(target.as_str()));
+        }
+        if let Some(resource) = template.resources.get(logical_id) {
+            for target in &resource.depends_on {
+                if exists(template, conditions, target) {
+                    positions.extend(template.resources.get_index_of(target.as_str()));
+                }
+            }
+        }
+
         positions.sort_unstable();
         positions.dedup();
         self.edges.insert(logical_id, positions);

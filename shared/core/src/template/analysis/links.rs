@@ -27,11 +27,11 @@ pub struct Links {
     pub imports: BTreeSet<ExportName>,
     /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
     pub outputs: BTreeSet<RecordKey>,
-    /// Those of other accounts.
+    /// The stacks of other accounts whose outputs it reads.
     pub outputs_of_other_accounts: BTreeSet<(Account, RecordKey)>,
-    /// The names of the SSM parameters that it makes.
+    /// The names of the SSM parameters that it creates.
     pub parameters: BTreeSet<String>,
-    /// The names of those that its own parameters or dynamic references read.
+    /// The names of the SSM parameters that it reads, through parameters of SSM types or through dynamic references.
     pub read_parameters: BTreeSet<String>,
 }
 
@@ -45,10 +45,14 @@ pub struct Links {
 pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoParameters) -> Links {
     let bound = bind(template, &with_unknown_parameters(template, sources)).unwrap_or_default();
     let mut links = Links::default();
-    // A version may follow the name.
+
+    // A version may follow the name, as in `/path/name:3`.
     let read = bound.fetched.values().filter_map(|name| name.split(':').next());
     links.read_parameters.extend(read.map(str::to_owned));
-    template.resources.values().for_each(|resource| links.add_references(&resource.properties));
+    for resource in template.resources.values() {
+        links.add_ssm_references(&resource.properties);
+    }
+
     // If a loop depends on a parameter that only the record has, the template cannot be expanded. Then the
     // links outside of loops are returned.
     let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
@@ -68,9 +72,9 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
 fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> ParameterSources {
     let mut sources = sources.clone();
     for (name, parameter) in &template.parameters {
-        let given =
+        let is_given =
             [&sources.run, &sources.manifest, &sources.previous].iter().any(|all| all.contains_key(name));
-        if !given && parameter.default.is_none() {
+        if !is_given && parameter.default.is_none() {
             let unknown = Node::Unknown(Reason::Other(format!("parameter `{name}`")));
             sources.passed.entry(name.clone()).or_insert(unknown);
         }
@@ -80,7 +84,7 @@ fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> P
 
 impl Links {
     /// Adds the SSM parameters to which dynamic references point.
-    fn add_references(&mut self, value: &Value) {
+    fn add_ssm_references(&mut self, value: &Value) {
         let references = strings(value).flat_map(|text| text.split("{{resolve:ssm:").skip(1));
         let names = references.filter_map(|rest| rest.split([':', '}']).next());
         self.read_parameters.extend(names.map(str::to_owned));
@@ -108,26 +112,28 @@ impl Links {
                 None => {}
             }
         }
-        let text_of = |name: &str, expression: &Value| {
+
+        let evaluate_name = |name: &str, expression: &Value| {
             let text = evaluate_export_name(name, expression, &scope, &TemplateLocation::default()).ok()?;
             text.as_plain().map(str::to_owned)
         };
         for (name, output) in &template.outputs {
-            if holds(output.condition.as_deref(), conditions) {
-                self.exports.extend(
-                    output
-                        .export_name
-                        .as_ref()
-                        .and_then(|expression| text_of(name, expression))
-                        .map(ExportName::from),
-                );
+            if holds(output.condition.as_deref(), conditions)
+                && let Some(expression) = &output.export_name
+                && let Some(export_name) = evaluate_name(name, expression)
+            {
+                self.exports.insert(ExportName::from(export_name));
             }
         }
+
         for (name, resource) in &template.resources {
-            let Some(property) = facts(&resource.type_name).plan.parameter_name else { continue };
-            let is_made = holds(resource.condition.as_deref(), conditions);
-            let expression = if is_made { resource.properties.get(property) } else { None };
-            self.parameters.extend(expression.and_then(|expression| text_of(name, expression)));
+            if let Some(property) = facts(&resource.type_name).plan.parameter_name
+                && holds(resource.condition.as_deref(), conditions)
+                && let Some(expression) = resource.properties.get(property)
+                && let Some(parameter_name) = evaluate_name(name, expression)
+            {
+                self.parameters.insert(parameter_name);
+            }
         }
     }
 }

@@ -47,15 +47,15 @@ impl fmt::Display for OutputRead {
     }
 }
 
-/// How likely a run is to change a value, the likeliest first (requirement E47). An evaluation treats the values up to one of these
-/// as unknown.
+/// How likely a run is to change a value (requirement E47). The variants are ordered from the most to the least likely, so that an
+/// evaluation can treat all values up to a chosen variant as unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeLikelihood {
-    /// What an update in place may well change, such as the response of a custom resource.
+    /// An update in place may change the value, as it may change the response of a custom resource.
     OnUpdate,
-    /// What changes only if an update turns out to be a replacement.
+    /// The value changes only if an update turns out to be a replacement.
     OnReplacement,
-    /// What is expected to stay, such as the address of a database.
+    /// The value is expected to stay, as the address of a database is.
     Unexpected,
 }
 
@@ -75,7 +75,7 @@ pub trait Imports {
         None
     }
 
-    /// Returns the same for an output.
+    /// Returns how likely an earlier stack of this run is to change the output, or `None` if it cannot.
     fn output_change_likelihood(&self, _read: &OutputRead) -> Option<ChangeLikelihood> {
         None
     }
@@ -234,8 +234,13 @@ impl<'t> CrossStackCall<'t> {
     pub fn target(&self, scope: &Scope<'_>, errors: &mut Vec<Error>) -> Option<ReadTarget> {
         let at = Path::Root(&self.location);
         if self.function.name == import_value::FUNCTION.name {
-            let name = import_value::export_name(self.argument, scope, &at);
-            name.map(|name| ReadTarget::Export(name.into())).map_err(|error| errors.push(error)).ok()
+            match import_value::export_name(self.argument, scope, &at) {
+                Ok(name) => Some(ReadTarget::Export(name.into())),
+                Err(error) => {
+                    errors.push(error);
+                    None
+                }
+            }
         } else {
             get_stack_output::output(self.argument, scope, &at, errors).map(ReadTarget::Output)
         }

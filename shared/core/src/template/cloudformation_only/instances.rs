@@ -1,7 +1,14 @@
 //! Instances read their configuration from a stack with `cfn-init`, and send their signals to it with `cfn-signal`.
 //!
-//! A resource that has such a configuration or waits for signals gets a single-resource stack with a name that is known in advance.
-//! Its `Metadata` and its policies decide that. Commands that name the resource then get the name of that stack.
+//! Both need a real stack of CloudFormation, which a stack of cdkd is not. So a resource that has such a configuration in its `Metadata`,
+//! or whose policies wait for signals, gets a single-resource stack with a name that is known in advance. In the stack `Web`,
+//! `cfn-signal --stack Web --resource Group` becomes `cfn-signal --stack cdkd-resource-Web-Group --resource Group`.
+//!
+//! The template is changed in three steps:
+//!
+//! 1. The configuration of a launch template moves to its *launcher*, the only group or instance that uses it.
+//! 2. Commands in all scripts get the names of the single-resource stacks.
+//! 3. IAM statements that allow these commands for the stack also allow them for its single-resource stacks.
 //!
 //! Source: AWS CloudFormation Template Reference, "cfn-init", "cfn-signal", "cfn-get-metadata" and "cfn-hup".
 
@@ -17,36 +24,44 @@ use crate::name::LogicalId;
 use crate::resource_types::facts;
 use crate::template::Resource;
 
-/// The ARNs of the stacks for the resources of a stack.
-const OWN_STACKS: &str = "arn:${AWS::Partition}:cloudformation:${AWS::Region}:${AWS::AccountId}:stack/cdkd-resource-${AWS::StackName}-*";
-/// How the names of the metadata begin that `cfn-init` reads.
+/// The pattern for the ARNs of all single-resource stacks of a stack.
+const SINGLE_RESOURCE_STACKS: &str = "arn:${AWS::Partition}:cloudformation:${AWS::Region}:${AWS::AccountId}:stack/cdkd-resource-${AWS::StackName}-*";
+/// The prefix of the `Metadata` entries that `cfn-init` reads, such as `AWS::CloudFormation::Init`.
 const CONFIGURATION: &str = "AWS::CloudFormation::";
 
-/// Lets all commands in a template name the single-resource stacks. Returns the logical ids of the resources that get such a stack.
-pub(super) fn prepare(resources: &mut IndexMap<LogicalId, Resource>, stack: &str) -> BTreeSet<LogicalId> {
+/// Takes the three steps of this module. Returns the logical ids of the resources that get a single-resource stack.
+pub(super) fn redirect_to_single_resource_stacks(
+    resources: &mut IndexMap<LogicalId, Resource>,
+    stack: &str,
+) -> BTreeSet<LogicalId> {
     let launchers = launchers(resources);
-    let mut holders = move_configurations(resources, &launchers);
-    let known: BTreeSet<LogicalId> = resources
-        .iter()
-        .filter(|(_, resource)| is_known_to_instances(resource))
-        .map(|(id, _)| id.clone())
-        .collect();
-    if known.is_empty() {
-        return known;
-    }
-    holders.extend(known.iter().map(|id| (id.clone(), id.clone())));
-    for (id, resource) in resources {
-        let owner = holders.get(id).or_else(|| holders.get(launchers.get(id)?));
-        let redirection = Redirection { stack, holders: &holders, owner: owner.map(LogicalId::as_str) };
-        for value in [&mut resource.properties, &mut resource.metadata] {
-            edit_texts(value, &|script| redirection.edits(script));
-            allow_own_stacks(value);
+    let mut targets = move_configurations(resources, &launchers);
+
+    let mut with_stack = BTreeSet::new();
+    for (id, resource) in resources.iter() {
+        if needs_stack_for_instances(resource) {
+            with_stack.insert(id.clone());
+            targets.insert(id.clone(), id.clone());
         }
     }
-    known
+    if with_stack.is_empty() {
+        return with_stack;
+    }
+
+    for (id, resource) in resources {
+        let default_target = targets.get(id).or_else(|| targets.get(launchers.get(id)?));
+        let redirection =
+            Redirection { stack, targets: &targets, default_target: default_target.map(LogicalId::as_str) };
+        for value in [&mut resource.properties, &mut resource.metadata] {
+            edit_texts(value, &|script| redirection.edits(script));
+            allow_single_resource_stacks(value);
+        }
+    }
+    with_stack
 }
 
-fn is_known_to_instances(resource: &Resource) -> bool {
+/// Whether instances will read the configuration of this resource, or send signals to it.
+fn needs_stack_for_instances(resource: &Resource) -> bool {
     let facts = facts(&resource.type_name);
     let is_configured = !configuration(resource).is_empty();
     facts.cloudformation.may_wait_for_signals && (is_configured || waits_for_signals(resource))
@@ -55,9 +70,9 @@ fn is_known_to_instances(resource: &Resource) -> bool {
 
 fn waits_for_signals(resource: &Resource) -> bool {
     let waits = &resource.update_policy["AutoScalingRollingUpdate"]["WaitOnResourceSignals"];
-    let declines =
+    let does_not_wait =
         waits.is_null() || *waits == false || waits.as_str().and_then(json::boolean) == Some(false);
-    resource.creation_policy.get("ResourceSignal").is_some() || !declines
+    resource.creation_policy.get("ResourceSignal").is_some() || !does_not_wait
 }
 
 /// Returns the metadata that `cfn-init` reads.
@@ -74,13 +89,13 @@ fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, L
         .iter()
         .filter(|(_, resource)| facts(&resource.type_name).cloudformation.has_user_data_of_group)
     {
-        let uses_it = |resource: &Resource| {
+        let is_launcher = |resource: &Resource| {
             let facts = facts(&resource.type_name);
             facts.cloudformation.may_wait_for_signals
                 && facts.timing.starts_instances
                 && refers_to(&resource.properties, template)
         };
-        let mut users = resources.iter().filter(|(_, resource)| uses_it(resource));
+        let mut users = resources.iter().filter(|(_, resource)| is_launcher(resource));
         if let (Some((user, _)), None) = (users.next(), users.next()) {
             launchers.insert(template.clone(), user.clone());
         }
@@ -88,8 +103,8 @@ fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, L
     launchers
 }
 
-/// Moves the configuration of a launch template to what it launches, because an instance needs no permission to read from its own
-/// stack. Returns the new places by the old ones.
+/// Moves the configuration of each launch template to its launcher, because an instance needs no permission to read from the stack
+/// that has created it. Returns the launchers by the launch templates whose configuration has moved.
 fn move_configurations(
     resources: &mut IndexMap<LogicalId, Resource>,
     launchers: &BTreeMap<LogicalId, LogicalId>,
@@ -111,13 +126,17 @@ fn move_configurations(
     moved
 }
 
+/// Whether a value has a `Ref` or an `Fn::GetAtt` of the resource `id`, at any depth.
 fn refers_to(value: &Value, id: &str) -> bool {
     match value {
         Value::Object(fields) => {
             let attribute = &value["Fn::GetAtt"];
             value["Ref"] == id
                 || attribute[0] == id
-                || attribute.as_str().and_then(|name| name.split_once('.')).is_some_and(|(of, _)| of == id)
+                || attribute
+                    .as_str()
+                    .and_then(|name| name.split_once('.'))
+                    .is_some_and(|(target, _)| target == id)
                 || fields.values().any(|field| refers_to(field, id))
         }
         Value::Array(items) => items.iter().any(|item| refers_to(item, id)),
@@ -126,24 +145,27 @@ fn refers_to(value: &Value, id: &str) -> bool {
 }
 
 /// Lets a role that may read from the stack or signal it do the same with the single-resource stacks.
-fn allow_own_stacks(value: &mut Value) {
+fn allow_single_resource_stacks(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(allow_own_stacks),
+        Value::Array(items) => items.iter_mut().for_each(allow_single_resource_stacks),
         Value::Object(fields) => {
             let is_call = |action: &Value| {
                 action == "cloudformation:SignalResource" || action == "cloudformation:DescribeStackResource"
             };
-            let calls = fields.get("Action").is_some_and(|actions| listed(actions).iter().any(is_call));
+            let allows_call = fields.get("Action").is_some_and(|actions| listed(actions).iter().any(is_call));
             let names_stack = |text: &str| text.contains("AWS::StackId") || text.contains("AWS::StackName");
-            if calls
+            if allows_call
                 && let Some(allowed) = fields.get_mut("Resource")
                 && json::strings(allowed).any(names_stack)
             {
-                *allowed =
-                    listed(allowed).iter().cloned().chain([json!({ "Fn::Sub": OWN_STACKS })]).collect();
+                *allowed = listed(allowed)
+                    .iter()
+                    .cloned()
+                    .chain([json!({ "Fn::Sub": SINGLE_RESOURCE_STACKS })])
+                    .collect();
                 return;
             }
-            fields.values_mut().for_each(allow_own_stacks);
+            fields.values_mut().for_each(allow_single_resource_stacks);
         }
         _ => {}
     }
@@ -152,10 +174,11 @@ fn allow_own_stacks(value: &mut Value) {
 /// Finds out which words of the scripts of one resource have to change.
 struct Redirection<'r> {
     stack: &'r str,
-    /// For each logical id that a command may name, the resource in whose stack it finds what it needs.
-    holders: &'r BTreeMap<LogicalId, LogicalId>,
-    /// The holder of the resource itself. It is meant where a command names no logical id.
-    owner: Option<&'r str>,
+    /// For each logical id that a command may name, the resource whose single-resource stack the command has to use. The two differ for
+    /// a launch template whose configuration has moved.
+    targets: &'r BTreeMap<LogicalId, LogicalId>,
+    /// The target for commands that name no logical id: that of the resource with the script, or else that of its launcher.
+    default_target: Option<&'r str>,
 }
 
 impl Redirection<'_> {
@@ -163,50 +186,60 @@ impl Redirection<'_> {
         commands(script).iter().flat_map(|words| self.edits_of_command(words).unwrap_or_default()).collect()
     }
 
+    /// Returns the edits of one command, or `None` if it does not refer to a single-resource stack.
     fn edits_of_command(&self, words: &[Word<'_>]) -> Option<Vec<Edit>> {
+        // The files of `cfn-hup` have the lines `stack=…` and `path=Resources.…`.
         match words {
             [setting, value] if setting.text == "stack" && value.text.starts_with("${AWS::Stack") => {
-                return Some(vec![(value.range.clone(), self.stack_of(self.owner?))]);
+                return Some(vec![(
+                    value.range.clone(),
+                    self.single_resource_stack_name(self.default_target?),
+                )]);
             }
             [setting, value] if setting.text == "path" => {
                 return self.edit_of_hook(value).map(|edit| vec![edit]);
             }
             _ => {}
         }
+
         let runs = |program: &str| words.iter().any(|word| word.text.contains(program));
         // `cfn-signal` has the same letters for other options.
         let has_short_options = runs("cfn-init") || runs("cfn-get-metadata");
         let option = |long: [&str; 2], short: &str| {
-            let is_it =
+            let is_option =
                 |word: &Word<'_>| long.contains(&word.text) || has_short_options && word.text == short;
-            words.get(words.iter().position(is_it)? + 1)
+            words.get(words.iter().position(is_option)? + 1)
         };
         let stack =
-            option(["--stack", "--stack-name"], "-s").filter(|word| self.may_be_own_stack(word.text))?;
+            option(["--stack", "--stack-name"], "-s").filter(|word| self.may_name_this_stack(word.text))?;
         let resource = option(["--resource", "--logical-resource-id"], "-r");
-        let named = resource.filter(|word| !is_variable(word.text));
-        let holder = match named {
-            Some(word) => self.holders.get(word.text)?,
-            None if runs("cfn-") || runs("signal-resource") => self.owner?,
+        let literal_resource = resource.filter(|word| !is_variable(word.text));
+        let target = match literal_resource {
+            Some(word) => self.targets.get(word.text)?,
+            None if runs("cfn-") || runs("signal-resource") => self.default_target?,
             None => return None,
         };
-        let mut edits = vec![(stack.range.clone(), self.stack_of(holder))];
-        edits.extend(named.map(|word| (word.range.clone(), holder.to_owned())));
+
+        let mut edits = vec![(stack.range.clone(), self.single_resource_stack_name(target))];
+        if let Some(word) = literal_resource {
+            edits.push((word.range.clone(), target.to_owned()));
+        }
         Some(edits)
     }
 
     /// Lets a hook of `cfn-hup` watch the resource that has got the configuration.
     fn edit_of_hook(&self, path: &Word<'_>) -> Option<Edit> {
         let (id, rest) = path.text.strip_prefix("Resources.")?.split_once('.')?;
-        Some((path.range.clone(), format!("Resources.{}.{rest}", self.holders.get(id)?)))
+        Some((path.range.clone(), format!("Resources.{}.{rest}", self.targets.get(id)?)))
     }
 
-    fn may_be_own_stack(&self, word: &str) -> bool {
+    /// Whether a word may be the name of this stack. Any variable may be, but the output of a command, `$(…)`, is left alone.
+    fn may_name_this_stack(&self, word: &str) -> bool {
         word == self.stack || is_variable(word) && !word.starts_with("$(")
     }
 
-    fn stack_of(&self, holder: &str) -> String {
-        format!("{STACK_PREFIX}{}-{holder}", self.stack)
+    fn single_resource_stack_name(&self, target: &str) -> String {
+        format!("{STACK_PREFIX}{}-{target}", self.stack)
     }
 }
 

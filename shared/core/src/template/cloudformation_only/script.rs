@@ -1,17 +1,20 @@
 //! Reads and edits the text that an expression will have, such as a script in user data, without evaluating it.
+//!
+//! For example, `{"Fn::Join": ["", ["cfn-init -s ", {"Ref": "AWS::StackName"}]]}` is read as `cfn-init -s ${AWS::StackName}`. The
+//! caller finds edits in that text, and each edit is written back to the segments of the expression that it overlaps.
 
 use std::ops::Range;
 
 use serde_json::Value;
 
-/// What the text has in the place of a value that only an evaluation tells.
+/// The placeholder for a value that is known only after an evaluation.
 const UNKNOWN: &str = "${?}";
 
-/// A part of the text, with the place in the expression that it comes from.
+/// A part of the text, with the part of the expression that it comes from.
 enum Segment<'v> {
     /// A string, also that of an `Fn::Sub`, whose variables stand in the text as they are written.
     Text(&'v mut String),
-    /// A call of another function, with what the text has for it.
+    /// A call of another function, with its placeholder in the text.
     Call(&'v mut Value, &'static str),
     /// What `Fn::Join` puts between two items.
     Separator(String),
@@ -27,7 +30,7 @@ impl Segment<'_> {
     }
 }
 
-/// A replacement of a part of the text.
+/// A range of bytes in the text, and the text that replaces it.
 pub(super) type Edit = (Range<usize>, String);
 
 /// Edits each text in a value. `find_edits` gets a whole text, whatever functions put it together, and returns edits that do not
@@ -41,27 +44,34 @@ pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edi
         }
         return;
     }
+
     let mut segments = Vec::new();
     collect(value, &mut segments);
-    let mut edits = find_edits(&segments.iter().map(Segment::text).collect::<String>());
+    let whole_text: String = segments.iter().map(Segment::text).collect();
+    let mut edits = find_edits(&whole_text);
     edits.sort_by_key(|(range, _)| range.start);
+
     let mut start = 0;
     for segment in segments {
-        let own = start..start + segment.text().len();
-        start = own.end;
-        let overlaps = |(range, _): &&Edit| range.start < own.end && own.start < range.end;
-        // An edit that began in an earlier segment has left its text there.
-        let text_of =
-            |(range, text): &Edit| if range.start >= own.start { text.clone() } else { String::new() };
+        let span = start..start + segment.text().len();
+        start = span.end;
+
+        let overlaps = |(range, _): &&Edit| range.start < span.end && span.start < range.end;
+        // An edit that spans several segments puts its whole text into the first, and only deletes from the others.
+        let replacement =
+            |(range, text): &Edit| if range.start >= span.start { text.clone() } else { String::new() };
         match segment {
             Segment::Text(text) => {
+                // The last edit comes first, so that the ranges of the others stay valid.
                 for edit in edits.iter().rev().filter(overlaps) {
-                    let inside = edit.0.start.max(own.start) - own.start..edit.0.end.min(own.end) - own.start;
-                    text.replace_range(inside, &text_of(edit));
+                    let (range, _) = edit;
+                    let from = range.start.max(span.start) - span.start;
+                    let to = range.end.min(span.end) - span.start;
+                    text.replace_range(from..to, &replacement(edit));
                 }
             }
             Segment::Call(call, _) => match edits.iter().find(overlaps) {
-                Some(edit) => *call = Value::String(text_of(edit)),
+                Some(edit) => *call = Value::String(replacement(edit)),
                 // The branches of an `Fn::If` are texts of their own.
                 None => edit_texts(call, find_edits),
             },
@@ -70,12 +80,14 @@ pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edi
     }
 }
 
+/// Whether a value is a string, an `Fn::Join` of a literal list, or an `Fn::Sub`.
 fn is_text(value: &Value) -> bool {
     let join = &value["Fn::Join"];
     let sub = &value["Fn::Sub"];
     value.is_string() || join[0].is_string() && join[1].is_array() || sub.is_string() || sub[0].is_string()
 }
 
+/// Appends the segments of an expression, in the order of the text.
 fn collect<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
     if !is_text(value) {
         let text = match value["Ref"].as_str() {
@@ -104,6 +116,7 @@ fn collect<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
                 collect(item, segments);
             }
         }
+        // What remains are the two forms of `Fn::Sub`.
         (_, Value::Array(arguments)) => {
             let [Value::String(text), variables] = arguments.as_mut_slice() else { return };
             segments.push(Segment::Text(text));
@@ -115,7 +128,7 @@ fn collect<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
     }
 }
 
-/// A word of a command, with its place in the text.
+/// A word of a command, with its range of bytes in the script.
 pub(super) struct Word<'t> {
     pub text: &'t str,
     pub range: Range<usize>,
@@ -130,8 +143,8 @@ pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
     let mut start = 0;
     let mut quote = None;
     for (at, letter) in script.char_indices().chain([(script.len(), '\n')]) {
-        let is_mark = "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter);
-        if !letter.is_whitespace() && !is_mark {
+        let is_separator = "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter);
+        if !letter.is_whitespace() && !is_separator {
             continue;
         }
         if let Some(text) = script.get(start..at).filter(|text| !text.is_empty()) {
@@ -139,14 +152,14 @@ pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
         }
         start = at + letter.len_utf8();
         let before = script.get(..at).unwrap_or_default();
-        let ends = match letter {
+        let ends_command = match letter {
             '\n' => {
                 at == script.len() || !before.trim_end_matches([' ', '\t', '\r']).ends_with(CONTINUATIONS)
             }
             ';' | '|' | '&' => quote.is_none(),
             _ => false,
         };
-        if ends {
+        if ends_command {
             commands.push(std::mem::take(&mut words));
             quote = None;
         } else if quote == Some(letter) {

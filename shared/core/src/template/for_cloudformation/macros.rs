@@ -1,8 +1,8 @@
 //! Resources for which a macro of AWS makes a nested stack, such as the rotation of a secret.
 //!
-//! The processed template of such a stack cannot be deployed again, because the address of the nested template expires
-//! (AWS Serverless Application Repository API Reference, `CreateCloudFormationTemplate`). So these resources stay as they were
-//! written, and the macros run in each update.
+//! The *processed* template is the result of the macros. It cannot be deployed again, because the URL of the nested template expires
+//! (AWS Serverless Application Repository API Reference, `CreateCloudFormationTemplate`). So cdkd gives CloudFormation these resources
+//! as the user has written them, and the macros run in each update.
 
 use serde_json::{Map, Value, json};
 
@@ -32,7 +32,8 @@ pub(crate) fn is_made_for(owner: &str, logical_id: &str, resource: &Value) -> bo
     resource["Type"] == NESTED && logical_id.starts_with(owner)
 }
 
-/// Returns a processed template in which these resources are as in the `written` one.
+/// Returns the processed template with each resource that needs a macro restored from the `written` template. The nested stacks that
+/// the macros have made for those resources are removed.
 pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
     for (owner, resource) in written["Resources"].as_object().into_iter().flatten() {
         let Some(name) = needed_by(resource, written) else { continue };
@@ -44,11 +45,11 @@ pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
     processed
 }
 
-/// Whether a change set lists a property only because a macro has made another address for the same nested template.
+/// Whether a change set lists a property only because a macro has made another URL for the same nested template.
 pub(crate) fn is_new_address(template: &Value, logical_id: &str, property: &str) -> bool {
-    let is_made =
+    let is_made_by_macro =
         template["Resources"].get(logical_id).is_none_or(|resource| resource["Type"] == APPLICATION);
-    is_made && property == "TemplateURL"
+    is_made_by_macro && property == "TemplateURL"
 }
 
 /// Whether a template has nested stacks, which macros may have made.

@@ -2,7 +2,8 @@
 //!
 //! CloudFormation reads them again in each update, and would change or replace resources (AWS CloudFormation User Guide, "Specify
 //! existing resources at runtime with CloudFormation-supplied parameter types"). A *pin* is another parameter with the deployed value
-//! as its default, to which the template refers instead. The first parameter stays declared, so the next `cdk deploy` finds its name.
+//! as its default, to which the template refers instead. For example, `{"Ref": "Image"}` becomes `{"Ref": "CdkdPinnedImage"}`. The
+//! parameter `Image` stays declared, so that the next `cdk deploy` finds it.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub fn value<'t>(template: &'t Value, parameter: &str) -> Option<&'t str> {
     template["Parameters"][format!("{PREFIX}{parameter}")]["Default"].as_str()
 }
 
-/// Returns a template in which these parameters have these values. Earlier pins stay as they are.
+/// Returns a template in which each parameter named in `values` is pinned to its value there. Earlier pins stay as they are.
 pub fn pinned(template: &Value, values: &BTreeMap<String, String>) -> Value {
     let mut pinned = template.clone();
     for (name, deployed) in values.iter().filter(|(name, _)| value(template, name).is_none()) {
@@ -53,30 +54,34 @@ pub fn unpinned(template: &Value) -> Value {
     unpinned
 }
 
-/// Lets all that decides about resources refer to another parameter.
+/// Makes conditions, resources and outputs refer to the parameter `to` instead of `from`.
 fn redirect(template: &mut Value, from: &str, to: &str) {
     for section in ["Conditions", "Resources", "Outputs"] {
         if let Some(section) = template.get_mut(section) {
-            rename(section, from, to);
+            rename_references(section, from, to);
         }
     }
 }
 
-fn rename(value: &mut Value, from: &str, to: &str) {
+fn rename_references(value: &mut Value, from: &str, to: &str) {
     if value["Ref"] == from {
         value["Ref"] = json!(to);
     }
+
+    // A variable of an `Fn::Sub` hides a parameter of the same name.
     let is_shadowed = value["Fn::Sub"][1].get(from).is_some();
-    let text = match if is_shadowed { None } else { value.get_mut("Fn::Sub") } {
+    let sub_argument = if is_shadowed { None } else { value.get_mut("Fn::Sub") };
+    let text = match sub_argument {
         Some(Value::Array(arguments)) => arguments.first_mut(),
         text => text,
     };
     if let Some(Value::String(text)) = text {
         *text = text.replace(&format!("${{{from}}}"), &format!("${{{to}}}"));
     }
+
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| rename(item, from, to)),
-        Value::Object(members) => members.values_mut().for_each(|member| rename(member, from, to)),
+        Value::Array(items) => items.iter_mut().for_each(|item| rename_references(item, from, to)),
+        Value::Object(members) => members.values_mut().for_each(|member| rename_references(member, from, to)),
         _ => {}
     }
 }

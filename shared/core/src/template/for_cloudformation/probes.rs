@@ -1,5 +1,8 @@
-//! A *probe* lets CloudFormation tell an attribute that only it knows. The probes of a stack share one temporary secret, because an
-//! output would show even what a handler has marked with `NoEcho` (<https://github.com/go-to-k/cdkd/issues/2274>).
+//! Reads attributes that only CloudFormation knows, such as those that the handler of a custom resource has returned.
+//!
+//! A *probe* is an `Fn::GetAtt` that an adoption adds to the template. CloudFormation writes the values of all probes into one temporary
+//! secret, which cdkd then reads. An output would be simpler, but would show even values that a handler has marked with `NoEcho`
+//! (<https://github.com/go-to-k/cdkd/issues/2274>).
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -12,14 +15,15 @@ pub const SECRET: &str = "CdkdProbes";
 /// How many resources a template may have (AWS CloudFormation User Guide, "Quotas").
 pub(crate) const MOST_RESOURCES: usize = 500;
 
-/// The secret has this title, and then each probe followed by its value. A template cannot write them as JSON.
+/// The first field of the secret. Two fields follow for each probe: the [`Probe`] as JSON, and its value. The secret as a whole is not
+/// JSON, because a template cannot escape the values.
 const TITLE: &str = "probes";
 const FIELD_SEPARATOR: &str = "|cdkd-field|";
 const ITEM_SEPARATOR: &str = "|cdkd-item|";
 
-/// How the names of the outputs begin that earlier versions of cdkd have used as probes.
+/// The prefix of the outputs that earlier versions of cdkd have used as probes.
 const OUTPUT_PREFIX: &str = "CdkdProbe";
-/// The metadata in which they have kept an output that had to make room.
+/// The `Metadata` entry in which those versions have saved the user's outputs that had to make room for probes.
 const SET_ASIDE: &str = "cdkd:set-aside";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +75,7 @@ pub fn is_probe(output: &str) -> bool {
     output.starts_with(OUTPUT_PREFIX)
 }
 
-/// Returns a template with further probes. If it has no secret yet, that gets the `new_name`.
+/// Returns a template with further probes. If the template has no secret yet, it gets one called `new_name`.
 pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
     let all = [&listed(template), probes].concat();
 
@@ -94,6 +98,7 @@ pub(crate) fn secret(probes: &[Probe], name: &str) -> Value {
     } })
 }
 
+/// Returns a template without probes, also without those of earlier versions.
 pub(super) fn without(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(resources) = template.get_mut("Resources").and_then(Value::as_object_mut) {

@@ -2,6 +2,10 @@
 //!
 //! It returns them as question marks (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>), so they
 //! have to come from the app. A change set then shows whether they are those that were deployed.
+//!
+//! 1. [`outside_ascii`] collects such texts from the app's template, for example `Grüße`.
+//! 2. [`needed`] shortens that list. A text is listed with its JSON pointer only if another text is *garbled* in the same way.
+//! 3. [`restore`] replaces the garbled text `Gr??e` in the returned template by `Grüße`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +19,7 @@ const AFTER_POINTER: char = '\u{1f}';
 /// Returns the keys and the values of a template that have letters outside ASCII, each alone and with its pointer.
 pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
-    edit(&mut template.clone(), "", &mut |pointer, text| {
+    edit_strings(&mut template.clone(), "", &mut |pointer, text| {
         if !text.is_ascii() {
             texts.extend([text.clone(), format!("{pointer}{AFTER_POINTER}{text}")]);
         }
@@ -25,52 +29,52 @@ pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
 
 /// Returns those of the results of [`outside_ascii`] that [`restore`] needs. The texts without a pointer come first.
 pub fn needed(texts: &BTreeSet<String>) -> Vec<String> {
-    let (located, mut needed): (Vec<String>, Vec<String>) =
+    let (with_pointer, mut needed): (Vec<String>, Vec<String>) =
         texts.iter().cloned().partition(|text| text.contains(AFTER_POINTER));
 
     let originals = by_garbled(&needed);
-    let is_ambiguous = |located: &String| {
-        let text = located.rsplit(AFTER_POINTER).next().unwrap_or_default();
+    let is_ambiguous = |with_pointer: &String| {
+        let text = with_pointer.rsplit(AFTER_POINTER).next().unwrap_or_default();
         originals.get(&garbled(text)).is_some_and(|fitting| fitting.len() > 1)
     };
-    let ambiguous: Vec<String> = located.into_iter().filter(is_ambiguous).collect();
+    let ambiguous: Vec<String> = with_pointer.into_iter().filter(is_ambiguous).collect();
     needed.extend(ambiguous);
     needed
 }
 
-/// Replaces each key and value of a template that CloudFormation has made of exactly one of the `texts`.
+/// Replaces each garbled key and value of a template for which exactly one of the `texts` fits, either alone or with its pointer.
 pub fn restore(template: &mut Value, texts: &[String]) {
     let originals = by_garbled(texts);
-    let only = |returned: &str| {
+    let unique_original = |returned: &str| {
         let fitting = originals.get(returned).filter(|fitting| fitting.len() == 1)?;
         fitting.first()?.rsplit(AFTER_POINTER).next()
     };
 
-    edit(template, "", &mut |pointer, returned| {
+    edit_strings(template, "", &mut |pointer, returned| {
         if !returned.contains('?') {
             return;
         }
-        let located = format!("{}{AFTER_POINTER}{returned}", garbled(pointer));
-        if let Some(text) = only(returned).or_else(|| only(&located)) {
+        let with_pointer = format!("{}{AFTER_POINTER}{returned}", garbled(pointer));
+        if let Some(text) = unique_original(returned).or_else(|| unique_original(&with_pointer)) {
             text.clone_into(returned);
         }
     });
 }
 
 /// Calls `change` with each key and each text of a value, and with its JSON pointer.
-fn edit(value: &mut Value, pointer: &str, change: &mut dyn FnMut(&str, &mut String)) {
+fn edit_strings(value: &mut Value, pointer: &str, change: &mut dyn FnMut(&str, &mut String)) {
     match value {
         Value::String(text) => change(pointer, text),
         Value::Array(items) => {
             for (index, item) in items.iter_mut().enumerate() {
-                edit(item, &format!("{pointer}/{index}"), change);
+                edit_strings(item, &format!("{pointer}/{index}"), change);
             }
         }
         Value::Object(members) => {
             for (mut key, mut member) in std::mem::take(members) {
                 let below = json::member(pointer, &key);
                 change(&below, &mut key);
-                edit(&mut member, &below, change);
+                edit_strings(&mut member, &below, change);
                 members.insert(key, member);
             }
         }
@@ -78,6 +82,7 @@ fn edit(value: &mut Value, pointer: &str, change: &mut dyn FnMut(&str, &mut Stri
     }
 }
 
+/// Groups texts by the form in which CloudFormation returns them.
 fn by_garbled(texts: &[String]) -> BTreeMap<String, BTreeSet<&str>> {
     let mut originals: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for text in texts {

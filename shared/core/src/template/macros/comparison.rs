@@ -1,4 +1,8 @@
 //! Finds out whether a macro has computed something from a placeholder. Such a result would be wrong for the real value.
+//!
+//! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become `Ref`s again. A macro that
+//! takes its length, for example, does not. So cdkd compares the results for two different sets of placeholders. If they differ, a third
+//! run with the first set tells real dependence from values that are new in every run, such as timestamps.
 
 use std::sync::LazyLock;
 
@@ -21,10 +25,15 @@ impl Expansion {
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`].
-    pub fn check_independence(&self, result: &[u8], repeated: &[u8], of_counterpart: &[u8]) -> Result<()> {
-        let [result, repeated, of_counterpart] =
-            [result, repeated, of_counterpart].map(|template| self.comparable(template));
-        let Some(path) = dependent_location(&result, &repeated, &of_counterpart) else { return Ok(()) };
+    pub fn check_independence(
+        &self,
+        result: &[u8],
+        repeated: &[u8],
+        counterpart_result: &[u8],
+    ) -> Result<()> {
+        let [result, repeated, counterpart_result] =
+            [result, repeated, counterpart_result].map(|template| self.comparable(template));
+        let Some(path) = dependent_location(&result, &repeated, &counterpart_result) else { return Ok(()) };
         let mut hidden: Vec<String> =
             self.unknown_parameters.iter().map(|name| format!("`{name}`")).collect();
         hidden.push("a dynamic reference or a non-ASCII character".to_owned());
@@ -53,12 +62,13 @@ impl Expansion {
     }
 }
 
-/// Returns the path of a value that is the same in `result` and `repeated`, and different in `other`.
+/// Returns the path of a value that is the same in `result` and `repeated`, and different in `other`. The path has the form
+/// `.Resources.Queue`, and is empty if it means the compared values themselves. The deepest such path is preferred.
 pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
     if result == other {
         return None;
     }
-    let inner = match (result, other) {
+    let deeper_path = match (result, other) {
         (Value::Object(members), Value::Object(others)) => {
             members.keys().chain(others.keys()).find_map(|name| {
                 // A member that one run has and the next lacks has a random name.
@@ -82,10 +92,10 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
         _ => None,
     };
     let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
-    inner.or_else(|| is_dependent.then(String::new))
+    deeper_path.or_else(|| is_dependent.then(String::new))
 }
 
-/// Whether `other` lacks what two random results have in common: the number of their members, or a word.
+/// Whether `other` lacks something that `result` and `repeated` share in spite of their random parts: the number of members, or a word.
 fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) -> bool {
     match (result, repeated, other) {
         (Value::Object(result), Value::Object(repeated), Value::Object(other)) => {

@@ -1,6 +1,10 @@
 //! Confirms the result of the user's macros once the deploy knows the values for which they have got placeholders.
 //!
-//! No placeholder can show that a macro compares a parameter with one particular value, such as `prod`. Only the real value can.
+//! No placeholder can show that a macro compares a parameter with one particular value, such as `prod`. Only the real value can. So:
+//!
+//! 1. [`Expansion::keep_in`] stores the request in the `Metadata` of the expanded template.
+//! 2. During the deploy, [`Expansion::confirmation`] builds the same request with the values that are known by then.
+//! 3. The caller runs the macros for both requests, and [`Confirmation::check`] refuses results that differ because of the values.
 
 use std::collections::BTreeMap;
 
@@ -27,17 +31,17 @@ pub struct Confirmation<'a> {
 /// The values against which a deploy checks the results of macros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MacroCheck {
-    /// A rollback and an adoption are to have the result as it was.
+    /// Nothing is checked. A rollback or an adoption has to deploy the earlier result of the macros as it is.
     Nothing,
-    /// A repeated revision keeps the values that its macros have got. Its imports may have changed, though.
-    Placeholders,
-    /// An earlier stack of the run may also have changed a value of Parameter Store since the macros have run.
+    /// Only values that had placeholders are checked. A redeployed revision keeps its other values, but its imports may have changed.
+    StandIns,
+    /// All values are checked, because an earlier stack of the run may have changed an SSM parameter since the macros have run.
     AllValues,
 }
 
 impl Expansion {
-    /// Adds this request to the `Metadata` of its result, if a deploy may have to confirm that. So it also becomes part of the
-    /// revision, which a follower deploys with new imports.
+    /// Adds this request to the `Metadata` of the `expanded` template, if a deploy may have to confirm the result. The request thereby
+    /// becomes part of the revision, which a follower deploys with new imports.
     pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
         let has_own_macros = self.own_macros().next().is_some();
         // The language extensions write the values of parameters into the template.
@@ -47,6 +51,7 @@ impl Expansion {
         if !has_parameters || !(has_own_macros || copies_values) {
             return expanded;
         }
+
         let Ok(mut template) = parse_document(&expanded) else { return expanded };
         let Value::Object(metadata) = template.entry("Metadata").or_insert_with(|| json!({})) else {
             return expanded;
@@ -57,36 +62,47 @@ impl Expansion {
         Value::Object(template).to_string().into_bytes()
     }
 
-    /// Returns the requests that the templates of a stack keep, by the paths of these.
+    /// Returns the requests that [`Self::keep_in`] has stored in the templates of a tree, by the paths of their stacks.
     pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t StackPath, Self> {
-        let kept = tree.stacks().filter_map(|(path, stack)| {
-            let request = stack.template.metadata[KEPT]["request"].as_str()?;
-            Some((path, serde_json::from_str(request).ok()?))
-        });
-        kept.collect()
+        let mut requests = BTreeMap::new();
+        for (path, stack) in tree.stacks() {
+            if let Some(json) = stack.template.metadata[KEPT]["request"].as_str()
+                && let Ok(request) = serde_json::from_str(json)
+            {
+                requests.insert(path, request);
+            }
+        }
+        requests
     }
 
-    /// Whether a parameter has got another value since the macros of a stack have run with its real one.
+    /// Whether a parameter that the macros have got with its real value has another value now.
     pub fn any_is_outdated(tree: &StackTree<'_>) -> bool {
-        Self::kept_in(tree).into_iter().any(|(path, expansion)| {
+        for (path, expansion) in Self::kept_in(tree) {
             let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();
-            expansion.known_parameters().any(|(name, sent)| {
-                bound.values.get(name).and_then(plain).is_some_and(|value| hidden_text(&value) != *sent)
-            })
-        })
+            for (name, sent) in expansion.parameters_with_real_values() {
+                if let Some(value) = bound.values.get(name).and_then(plain)
+                    && hidden_text(&value) != *sent
+                {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
-    /// Returns the requests with the values that `scope` knows. There are none if it knows nothing new that is no secret.
+    /// Pairs this request with one that has the real values from `scope`. Returns `None` if `scope` has no new value that macros may see.
     pub fn confirmation(&self, scope: &Scope<'_>, check: MacroCheck) -> Option<Confirmation<'_>> {
         let mut expressions = Vec::new();
-        // The macros of AWS decide nothing by a placeholder.
+        // The results of AWS's macros never depend on a placeholder.
         if check != MacroCheck::Nothing && self.own_macros().next().is_some() {
             expressions.extend(self.withheld_expressions());
         }
         if check == MacroCheck::AllValues {
-            expressions
-                .extend(self.known_parameters().map(|(name, _)| (name.clone(), json!({ "Ref": name }))));
+            expressions.extend(
+                self.parameters_with_real_values().map(|(name, _)| (name.clone(), json!({ "Ref": name }))),
+            );
         }
+
         let mut values = BTreeMap::new();
         for (parameter, expression) in expressions {
             let mut declared = scope.template.parameters.iter();
@@ -102,13 +118,14 @@ impl Expansion {
         if values.is_empty() {
             return None;
         }
+
         let mut with_values = self.clone();
         with_values.parameters.extend(values.clone());
         Some(Confirmation { with_placeholders: self, with_values, values })
     }
 
-    /// Returns the parameters that had their real values in the request, with these.
-    fn known_parameters(&self) -> impl Iterator<Item = (&String, &String)> {
+    /// Returns the names and values of the parameters that had their real values in the request.
+    fn parameters_with_real_values(&self) -> impl Iterator<Item = (&String, &String)> {
         self.parameters.iter().filter(|(name, _)| !self.placeholders.has(name))
     }
 
@@ -121,8 +138,8 @@ impl Expansion {
 
 impl Confirmation<'_> {
     /// Whether the processed templates of the two requests mean the same.
-    pub fn agree(&self, from_placeholders: &[u8], of_values: &[u8]) -> bool {
-        self.filled_in(from_placeholders) == self.filled_in(of_values)
+    pub fn agree(&self, result_for_placeholders: &[u8], result_for_values: &[u8]) -> bool {
+        self.filled_in(result_for_placeholders) == self.filled_in(result_for_values)
     }
 
     /// Refuses processed templates that differ because of the values. `repeated` is from a second run with the placeholders, and shows
@@ -130,11 +147,16 @@ impl Confirmation<'_> {
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`].
-    pub fn check(&self, from_placeholders: &[u8], repeated: &[u8], of_values: &[u8]) -> Result<()> {
+    pub fn check(
+        &self,
+        result_for_placeholders: &[u8],
+        repeated: &[u8],
+        result_for_values: &[u8],
+    ) -> Result<()> {
         let location = dependent_location(
-            &self.filled_in(from_placeholders),
+            &self.filled_in(result_for_placeholders),
             &self.filled_in(repeated),
-            &self.filled_in(of_values),
+            &self.filled_in(result_for_values),
         );
         let Some(location) = location else { return Ok(()) };
         let hidden: Vec<String> = self.with_placeholders.hidden.parameters().collect();
@@ -158,6 +180,7 @@ impl Confirmation<'_> {
             ))
     }
 
+    /// Parses a processed template and replaces its placeholders by the real values, so that the results of both requests can be compared.
     fn filled_in(&self, processed: &[u8]) -> Value {
         let mut template = self.with_placeholders.comparable(processed);
         self.with_placeholders.placeholders.fill_in(&mut template, &self.values);

@@ -46,16 +46,13 @@ impl HiddenExpressions {
 
     /// `identifiers` are those of the loops around the value. An expression that has one must stay in its loop.
     fn hide_in(&mut self, value: &mut Value, unknown: &[String], identifiers: &[String]) {
-        let is_in_use = |names: &[String]| names.iter().any(|name| mentions(value, name));
+        let mentions_any = |names: &[String]| names.iter().any(|name| mentions(value, name));
         if needs_real_values(value)
-            && is_in_use(unknown)
-            && !is_in_use(identifiers)
+            && mentions_any(unknown)
+            && !mentions_any(identifiers)
             && !value.to_string().contains(CALL)
         {
-            let number = self.0.iter().position(|known| known == value).unwrap_or_else(|| {
-                self.0.push(value.clone());
-                self.0.len() - 1
-            });
+            let number = self.add(value);
             *value = json!({ "Ref": parameter_name(number) });
             return;
         }
@@ -72,6 +69,15 @@ impl HiddenExpressions {
             }
             _ => {}
         }
+    }
+
+    /// Returns the number of an expression. Equal expressions share one number, and so one parameter.
+    fn add(&mut self, expression: &Value) -> usize {
+        if let Some(number) = self.0.iter().position(|hidden| hidden == expression) {
+            return number;
+        }
+        self.0.push(expression.clone());
+        self.0.len() - 1
     }
 
     /// Returns the names of the parameters that stand for the expressions.
@@ -129,15 +135,15 @@ pub(super) fn substitute(value: &mut Value, parameter: &str, expression: &Value)
     }
 }
 
-/// Does the same in the arguments of `Fn::Sub`.
+/// Replaces `${parameter}` in the text of an `Fn::Sub`. An expression that is no string becomes a variable of that `Fn::Sub`.
 fn substitute_in_text(arguments: &mut Value, parameter: &str, expression: &Value) {
     let placeholder = format!("${{{parameter}}}");
     let text = if arguments.is_array() { arguments.get_mut(0) } else { Some(&mut *arguments) };
-    let Some(Value::String(text)) =
-        text.filter(|text| text.as_str().is_some_and(|text| text.contains(&placeholder)))
-    else {
+    let Some(Value::String(text)) = text else { return };
+    if !text.contains(&placeholder) {
         return;
-    };
+    }
+
     if let Some(literal) = expression.as_str() {
         *text = text.replace(&placeholder, literal);
         return;

@@ -1,7 +1,15 @@
 //! Macros that only CloudFormation can run: the Serverless Application Model (SAM), and those of the user.
 //!
 //! An [`Expansion`] has the request for a change set that is never executed, and turns the processed template of that change set
-//! into one that cdkd deploys.
+//! into one that cdkd deploys:
+//!
+//! 1. [`Expansion::new`] builds the request. A parameter whose value is secret or not known yet gets a *placeholder*, a text such as
+//!    `cdkdvalue0x` (`placeholders`). An expression that would fail on a placeholder becomes a parameter itself (`hidden`).
+//! 2. The caller creates the change set and reads its processed template.
+//! 3. [`Expansion::finish`] turns each placeholder back into a `Ref`, and restores all else that step 1 has taken out.
+//!
+//! A macro of the user might compute something from a placeholder, which would be wrong for the real value. Two checks look for that.
+//! `comparison` runs the macros again with other placeholders, and `confirmation` runs them with the real values once the deploy has them.
 //!
 //! Source: AWS CloudFormation User Guide, "Perform custom processing on CloudFormation templates with template macros".
 
@@ -39,7 +47,7 @@ pub const SAM: &str = "AWS::Serverless-2016-10-31";
 const CALL: &str = "Fn::Transform";
 const STACK_NAME: &str = "AWS::StackName";
 /// The pseudo parameters that have other values in the stack of the change set.
-const OF_STACK: [&str; 3] = ["AWS::NotificationARNs", "AWS::StackId", STACK_NAME];
+const STACK_PSEUDO_PARAMETERS: [&str; 3] = ["AWS::NotificationARNs", "AWS::StackId", STACK_NAME];
 /// How many bytes a description and the value of a parameter may have (AWS CloudFormation User Guide, "Quotas").
 const LONGEST_DESCRIPTION: usize = 1024;
 const LONGEST_PARAMETER: usize = 4096;
@@ -111,7 +119,7 @@ pub fn parameters(
     let has_own_macros = needed(template).iter().any(|name| name != SAM);
     let mut template = declarations(parse_document(template)?, stack)?;
     if has_own_macros {
-        // The mark lets all parameters be looked up.
+        // A macro of the user may read any parameter. This mark makes `fill` look up all of them (see `may_read`).
         template.metadata = json!({ KEPT: { "readsParameters": true } });
     }
     let mut bound = bind(&template, sources)?;
@@ -119,7 +127,8 @@ pub fn parameters(
     Ok(bound)
 }
 
-/// Parses only the parameters of a document. The rest of it is one resource, so that it is known which of them are used.
+/// Parses only the parameters of a document. The rest becomes the properties of one dummy resource, so that
+/// [`Template::uses_parameter`] still works.
 fn declarations(mut document: Document, stack: &str) -> Result<Template> {
     let parameters = document.shift_remove("Parameters").unwrap_or_else(|| json!({}));
     let mut template = Template::parse(json!({ "Parameters": parameters }).to_string().as_bytes(), stack)?;
@@ -142,7 +151,7 @@ pub struct Expansion {
     pub template: Value,
     /// The values of its parameters. None is a secret, or refers to one.
     pub parameters: BTreeMap<String, String>,
-    /// Only [`Self::finish`] needs this, which a [`Confirmation`] does without.
+    /// The template as the user has written it. It is not serialized, because a [`Confirmation`] never calls [`Self::finish`].
     #[serde(skip)]
     original: Document,
     #[serde(rename = "standIns")]
@@ -160,53 +169,57 @@ impl Expansion {
     pub fn new(template: &[u8], stack: &str, bound: &BoundParameters) -> Result<Self> {
         let original = parse_document(template)?;
         let whole = Value::Object(original.clone());
+
+        // Each entry has the name of a parameter, its type, and its value if the request may contain it.
         let mut declared_parameters = Vec::new();
         for (name, declared) in declarations(original.clone(), stack)?.parameters {
-            let known =
+            let plain_value =
                 bound.values.get(&name).and_then(plain).filter(|text| !declared.no_echo || text.is_empty());
-            let known = known.map(|text| hidden_text(&text)).filter(|text| text.len() <= LONGEST_PARAMETER);
-            declared_parameters.push((name, declared.kind, known));
+            let plain_value =
+                plain_value.map(|text| hidden_text(&text)).filter(|text| text.len() <= LONGEST_PARAMETER);
+            declared_parameters.push((name, declared.kind, plain_value));
         }
-        let without_values = declared_parameters.iter().filter(|(.., known)| known.is_none());
+        let without_values = declared_parameters.iter().filter(|(.., plain_value)| plain_value.is_none());
         let mut unknown_parameters: Vec<String> = without_values.map(|(name, ..)| name.clone()).collect();
-        let unknown = [unknown_parameters.clone(), OF_STACK.map(str::to_owned).into()].concat();
+        let unknown =
+            [unknown_parameters.clone(), STACK_PSEUDO_PARAMETERS.map(str::to_owned).into()].concat();
         unknown_parameters.retain(|name| name != BOOTSTRAP_VERSION);
 
-        let mut sent = with_stack_name(original.clone(), stack);
-        let sent_so_far = Value::Object(sent.clone());
-        let is_argument = |name: &&String| calls(&sent_so_far).into_iter().any(|call| mentions(call, name));
+        let mut request = with_stack_name(original.clone(), stack);
+        // The arguments of `Fn::Transform` must have their real values.
+        let request_so_far = Value::Object(request.clone());
+        let is_argument =
+            |name: &&String| calls(&request_so_far).into_iter().any(|call| mentions(call, name));
         if let Some(name) = unknown.iter().find(is_argument) {
             return Err(placeholders::needed_by_macro(name).location(&TemplateLocation::stack(stack)));
         }
-        let hidden = HiddenExpressions::hide(&mut sent, &unknown);
+        let hidden = HiddenExpressions::hide(&mut request, &unknown);
         declared_parameters.extend(hidden.parameters().map(|name| (name, ParameterType::String, None)));
 
         let mut placeholders = Placeholders::default();
         let mut parameters = BTreeMap::new();
         let mut types = Map::new();
-        for (name, kind, known) in declared_parameters {
-            // cdkd has checked the values, and CloudFormation would look for what they name.
+        for (name, kind, plain_value) in declared_parameters {
+            // The real types and constraints are left out. cdkd has checked the values already, and for an AWS-specific type
+            // CloudFormation would check that the resource exists.
             let type_name = match &kind {
-                ParameterType::Number if known.is_some() => "Number",
+                ParameterType::Number if plain_value.is_some() => "Number",
                 kind if kind.is_list() => "CommaDelimitedList",
                 _ => "String",
             };
-            let value = known.unwrap_or_else(|| placeholders.add(&name, kind.is_list()));
+            let value = plain_value.unwrap_or_else(|| placeholders.add(&name, kind.is_list()));
             types.insert(name.clone(), json!({ "Type": type_name }));
             parameters.insert(name, value);
         }
-        sent.shift_remove("Rules");
+        request.shift_remove("Rules");
         if !types.is_empty() {
-            sent.insert("Parameters".to_owned(), types.into());
+            request.insert("Parameters".to_owned(), types.into());
         }
-        // What rotates secrets is left to its single-resource stack. A custom resource has any attribute.
-        let for_now =
-            |call: &&Value| name_of(call).is_some_and(|name| name == SAM || !is_supported_macro(name));
-        match declared(&original).filter(for_now).cloned().collect::<Vec<_>>() {
-            none if none.is_empty() => sent.shift_remove(TRANSFORM),
-            macros => sent.insert(TRANSFORM.to_owned(), macros.into()),
-        };
-        let mut template = Value::Object(sent);
+        leave_out_deploy_time_macros(&mut request, &original);
+
+        let mut template = Value::Object(request);
+        // A serverless application is expanded in its single-resource stack. Here a custom resource replaces it, because
+        // `Fn::GetAtt` may ask that for any attribute.
         for (logical_id, _) in applications(&original) {
             template["Resources"][logical_id] =
                 json!({ "Type": "Custom::Application", "Properties": { "ServiceToken": "none" } });
@@ -217,6 +230,7 @@ impl Expansion {
             }
         }
         hide_texts(&mut template);
+
         let macros = needed(whole.to_string().as_bytes());
         Ok(Self {
             stack: stack.to_owned(),
@@ -239,7 +253,8 @@ impl Expansion {
         // A macro that runs before the language extensions has to see the loops.
         let loops_come_first = declared(&self.original).find_map(name_of) == Some(LANGUAGE_EXTENSIONS)
             && calls(&self.template).is_empty();
-        let unknown = [self.unknown_parameters.clone(), OF_STACK.map(str::to_owned).into()].concat();
+        let unknown =
+            [self.unknown_parameters.clone(), STACK_PSEUDO_PARAMETERS.map(str::to_owned).into()].concat();
         if !loops_come_first || !has_unhidden(&self.template, &unknown) {
             return Ok(self);
         }
@@ -268,14 +283,15 @@ impl Expansion {
         self.macros.iter().map(String::as_str).filter(|name| *name != SAM)
     }
 
-    /// Returns what tells this expansion from all others. The code of the user may answer otherwise each time, so `run` is a part
-    /// of it then.
+    /// Returns a digest that identifies this expansion. A macro of the user may give another result each time, so with such a macro
+    /// the digest also covers `run`.
     pub fn digest(&self, run: &str) -> Digest {
-        let run = self.own_macros().next().map(|_| run);
+        let run = if self.own_macros().next().is_some() { Some(run) } else { None };
         Digest::compute(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
     }
 
-    /// Returns the template to deploy. `processed` is that of the change set of the stack with this name and id.
+    /// Returns the template to deploy. `processed` is the result of the macros. `name` and `id` are those of the temporary stack that
+    /// has the change set.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`] if a macro has changed a placeholder, and [`Code::InvalidTemplate`] if macros are left.
@@ -296,6 +312,8 @@ impl Expansion {
             .replace(&mut template)
             .map_err(|error| error.location(&location))?;
         self.hidden.restore(&mut template);
+
+        // `new` has taken out long descriptions, the declarations of parameters, applications and rules. They are put back.
         let original = Value::Object(self.original.clone());
         for location in long_descriptions(&self.original) {
             let description = original.pointer(&location).map(|described| described["Description"].clone());
@@ -320,13 +338,16 @@ impl Expansion {
         }
         let Value::Object(mut template) = template else { return Ok(Vec::new()) };
         template.extend(self.original.get("Rules").map(|rules| ("Rules".to_owned(), rules.clone())));
-        let is_left = |name: &&str| {
+
+        // The macros of AWS stay declared for the deploy, but SAM only if an application needs it.
+        let stays_declared = |name: &&str| {
             if *name == SAM { applications(&template).next().is_some() } else { name.starts_with("AWS::") }
         };
-        match declared(&self.original).filter_map(name_of).filter(is_left).collect::<Vec<_>>() {
+        match declared(&self.original).filter_map(name_of).filter(stays_declared).collect::<Vec<_>>() {
             none if none.is_empty() => template.shift_remove(TRANSFORM),
             left => template.insert(TRANSFORM.to_owned(), left.into()),
         };
+
         let template = Value::Object(template).to_string().into_bytes();
         match needed(&template).first() {
             None => Ok(template),
@@ -343,15 +364,36 @@ impl Expansion {
     }
 }
 
+/// Removes the macros that a single-resource stack runs during the deploy, such as the one that rotates secrets, from the `Transform`
+/// of the request.
+fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
+    let mut macros = Vec::new();
+    for call in declared(original) {
+        if name_of(call).is_some_and(|name| name == SAM || !is_supported_macro(name)) {
+            macros.push(call.clone());
+        }
+    }
+
+    if macros.is_empty() {
+        request.shift_remove(TRANSFORM);
+    } else {
+        request.insert(TRANSFORM.to_owned(), macros.into());
+    }
+}
+
 /// Writes the name of the stack wherever CloudFormation would give it to a macro: in the arguments of `Fn::Transform`, and everywhere
 /// if the language extensions come before a macro of the user.
 fn with_stack_name(document: Document, stack: &str) -> Document {
-    fn in_calls(value: &mut Value, name: &Value) {
+    fn substitute_in_calls(value: &mut Value, name: &Value) {
         match value {
-            Value::Array(items) => items.iter_mut().for_each(|item| in_calls(item, name)),
+            Value::Array(items) => items.iter_mut().for_each(|item| substitute_in_calls(item, name)),
             Value::Object(members) => {
                 for (key, member) in members {
-                    if key == CALL { substitute(member, STACK_NAME, name) } else { in_calls(member, name) }
+                    if key == CALL {
+                        substitute(member, STACK_NAME, name)
+                    } else {
+                        substitute_in_calls(member, name)
+                    }
                 }
             }
             _ => {}
@@ -367,11 +409,12 @@ fn with_stack_name(document: Document, stack: &str) -> Document {
     if is_everywhere {
         substitute(&mut document, STACK_NAME, &name);
     } else {
-        in_calls(&mut document, &name);
+        substitute_in_calls(&mut document, &name);
     }
     if let Value::Object(document) = document { document } else { Document::new() }
 }
 
+/// Returns a text with its dynamic references and its letters outside ASCII hidden, as the request has it.
 fn hidden_text(text: &str) -> String {
     let mut value = json!(text);
     hide_texts(&mut value);
@@ -381,9 +424,10 @@ fn hidden_text(text: &str) -> String {
 /// Returns pointers to the template and to the outputs whose descriptions are too long once their letters are hidden. No macro sees them.
 fn long_descriptions(document: &Document) -> Vec<String> {
     let outputs = document.get("Outputs").and_then(Value::as_object).into_iter().flatten();
-    let of_outputs = outputs.map(|(name, output)| (format!("/Outputs/{name}"), output.get("Description")));
+    let output_descriptions =
+        outputs.map(|(name, output)| (format!("/Outputs/{name}"), output.get("Description")));
     let mut long = Vec::new();
-    for (location, description) in of_outputs.chain([(String::new(), document.get("Description"))]) {
+    for (location, description) in output_descriptions.chain([(String::new(), document.get("Description"))]) {
         if description
             .and_then(Value::as_str)
             .is_some_and(|text| hidden_text(text).len() > LONGEST_DESCRIPTION)

@@ -1,4 +1,12 @@
-//! What CloudFormation gets in the place of texts and values that it must not see, or would not return as they are.
+//! Replaces texts and values that CloudFormation must not see, or would not return as they are, before macros run.
+//!
+//! | original | placeholder |
+//! |---|---|
+//! | `{{resolve:` | `{{cdkd-Resolve:` |
+//! | a letter outside ASCII, such as `ü` | `cdkdLetter0000fc` |
+//! | a parameter whose value is secret or unknown | `cdkdvalue0x` |
+//!
+//! Each placeholder also has a second spelling. `comparison` runs the macros with both, to see whether the result depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,11 +17,13 @@ use serde_json::{Value, json};
 
 use crate::error::{Code, Error, Result};
 
-/// CloudFormation would look for what a dynamic reference names, which an earlier stack of the run may only create.
-const REFERENCE: (&str, &str) = ("{{resolve:", "{{cdkd-Resolve:");
+/// The beginning of a dynamic reference. It is hidden because CloudFormation would look for its target, which an earlier stack of the
+/// run may have yet to create.
+const REFERENCE: &str = "{{resolve:";
+const HIDDEN_REFERENCE: &str = "{{cdkd-Resolve:";
 
-/// What begins a hidden letter and a hidden dynamic reference, each in its first spelling and in its second one.
-const SPELLINGS: [(&str, &str); 2] = [("cdkdLetter", "zqLetter"), (REFERENCE.1, "{{zq-Resolve:")];
+/// The first and the second spelling of the prefixes of a hidden letter and of a hidden dynamic reference.
+const SPELLINGS: [(&str, &str); 2] = [("cdkdLetter", "zqLetter"), (HIDDEN_REFERENCE, "{{zq-Resolve:")];
 
 /// Gives the hidden texts in a value their second spelling. Returns whether there are any.
 pub(super) fn respell_texts(value: &mut Value) -> bool {
@@ -30,31 +40,35 @@ pub(super) fn hide_texts(value: &mut Value) {
     let hide = |letter: char| {
         if letter.is_ascii() { letter.to_string() } else { format!("cdkdLetter{:06x}", u32::from(letter)) }
     };
-    edit_texts(value, &|text| text.replace(REFERENCE.0, REFERENCE.1).chars().map(hide).collect());
+    edit_texts(value, &|text| text.replace(REFERENCE, HIDDEN_REFERENCE).chars().map(hide).collect());
 }
 
 /// Reverses [`hide_texts`]. The placeholders have letters of both cases, so they show whether a macro has changed the case of a text.
 ///
 /// # Errors
-/// Returns `UnsupportedIntrinsic` if it has done so to a dynamic reference, whose value it cannot see.
+/// Returns `UnsupportedIntrinsic` if a macro has changed the case of a dynamic reference.
 pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
     static LETTER: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new("(?i)(?:cdkd|zq)(letter)([0-9a-f]{6})").ok());
     let Some(pattern) = &*LETTER else { return Ok(()) };
-    let letter = |found: &Captures<'_>| match (
-        u32::from_str_radix(&found[2], 16).ok().and_then(char::from_u32),
-        &found[1],
-    ) {
-        (None, _) => found[0].to_owned(),
-        (Some(letter), "LETTER") => letter.to_uppercase().collect(),
-        (Some(letter), "letter") => letter.to_lowercase().collect(),
-        (Some(letter), _) => letter.into(),
+
+    let reveal_letter = |found: &Captures<'_>| {
+        let Some(letter) = u32::from_str_radix(&found[2], 16).ok().and_then(char::from_u32) else {
+            return found[0].to_owned();
+        };
+        // A change of case that a macro has made to the placeholder is made to the real letter too.
+        match &found[1] {
+            "LETTER" => letter.to_uppercase().collect(),
+            "letter" => letter.to_lowercase().collect(),
+            _ => String::from(letter),
+        }
     };
     let [_, (first, second)] = SPELLINGS;
     edit_texts(value, &|text| {
-        pattern.replace_all(text, letter).replace(second, first).replace(first, REFERENCE.0)
+        pattern.replace_all(text, reveal_letter).replace(second, first).replace(first, REFERENCE)
     });
-    if value.to_string().to_lowercase().contains(&REFERENCE.1.to_lowercase()) {
+
+    if value.to_string().to_lowercase().contains(&HIDDEN_REFERENCE.to_lowercase()) {
         return Err(Error::new(
             Code::UnsupportedIntrinsic,
             "a macro has changed the text of a dynamic reference, so cdkd cannot resolve it",
@@ -111,8 +125,8 @@ impl Placeholders {
         self.0.iter().any(|placeholder| placeholder.parameter == parameter)
     }
 
-    /// Gives all parameters texts that differ in all that macros usually look at: they are long, and have letters of both cases and
-    /// separators. A list gets a second item. Returns the texts by the names of the parameters.
+    /// Gives all placeholders their second spelling, and returns the new texts by the names of the parameters. The new texts differ from
+    /// the first in all that macros usually look at: length, case and separators. A list gets a second item.
     pub(crate) fn respell(&mut self) -> Vec<(String, String)> {
         for (number, placeholder) in self.0.iter_mut().enumerate() {
             let text = format!("Other-Cdkd_Value:{number}/{}.Y", "Long".repeat(16));
@@ -153,6 +167,7 @@ impl Placeholders {
         }
     }
 
+    /// Replaces each placeholder by a `Ref`. Within a longer text, that takes an `Fn::Join`, or a variable in an `Fn::Sub`.
     fn replace_in(&self, value: &mut Value) {
         if let Some(list) = self.0.iter().find(|placeholder| {
             placeholder.is_list && *value == placeholder.text.split(',').collect::<Value>()
@@ -168,12 +183,11 @@ impl Placeholders {
             },
             Value::Array(items) => items.iter_mut().for_each(|item| self.replace_in(item)),
             Value::Object(fields) => {
-                let sub = fields.get_mut("Fn::Sub");
-                if let Some(Value::String(text)) =
-                    sub.and_then(
-                        |argument| if argument.is_array() { argument.get_mut(0) } else { Some(argument) },
-                    )
-                {
+                let sub_text = match fields.get_mut("Fn::Sub") {
+                    Some(Value::Array(arguments)) => arguments.first_mut(),
+                    other => other,
+                };
+                if let Some(Value::String(text)) = sub_text {
                     for placeholder in self.0.iter().filter(|placeholder| !placeholder.is_list) {
                         *text = text.replace(&placeholder.text, &format!("${{{}}}", placeholder.parameter));
                     }
@@ -198,6 +212,7 @@ impl Placeholders {
     }
 }
 
+/// Returns the error for a macro that needs the real value of a parameter.
 pub(super) fn needed_by_macro(parameter: &str) -> Error {
     let message = format!(
         "a macro needs the value of `{parameter}`, but cdkd passes macros no secrets and no values that \

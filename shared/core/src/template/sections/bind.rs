@@ -15,7 +15,7 @@ use crate::template::syntax::parse::kind;
 use crate::template::{Lookup, LookupResult, Lookups, Template};
 use crate::value::{Node, Piece, Reason, Text};
 
-/// The places that a parameter may get its value from, in the order in which they count.
+/// The sources that a parameter may get its value from. The first field that has a value wins.
 ///
 /// A value is a string, a number or a boolean, or a list of them for a list type. Text of the form
 /// `{{resolve:…}}` is a dynamic reference, except in `passed`, whose values are already evaluated.
@@ -213,25 +213,31 @@ pub(crate) fn choose_value(
         && parameter.no_echo
     {
         let default = parse_value(name, parameter, &Value::from(default))?;
-        refuse_plaintext(name, parameter, &default, true, "default")?;
+        refuse_plaintext(name, parameter, &default, SecretRule::OnlyReferences, "default")?;
     }
     if let Some(node) = sources.passed.get(name) {
         let node = convert_passed_value(name, parameter, node)?;
-        refuse_plaintext(name, parameter, &node, false, "value")?;
+        refuse_plaintext(name, parameter, &node, SecretRule::AnyReference, "value")?;
         check_constraints(name, parameter, &node)?;
         return Ok((ParameterOrigin::Passed, node));
     }
     let default = parameter.default.as_deref().map(Value::from);
-    let (source, written) = None
-        .or_else(|| Some((ParameterOrigin::Run, sources.run.get(name)?)))
-        .or_else(|| Some((ParameterOrigin::Manifest, sources.manifest.get(name)?)))
-        .or_else(|| Some((ParameterOrigin::Previous, sources.previous.get(name)?)))
-        .or_else(|| Some((ParameterOrigin::Default, default.as_ref()?)))
-        .ok_or_else(|| {
-            Error::new(Code::MissingParameter, format!("parameter `{name}` has no value and no default"))
-        })?;
+    let candidates = [
+        (ParameterOrigin::Run, sources.run.get(name)),
+        (ParameterOrigin::Manifest, sources.manifest.get(name)),
+        (ParameterOrigin::Previous, sources.previous.get(name)),
+        (ParameterOrigin::Default, default.as_ref()),
+    ];
+    let Some((source, written)) = candidates.into_iter().find_map(|(origin, value)| Some((origin, value?)))
+    else {
+        return Err(Error::new(
+            Code::MissingParameter,
+            format!("parameter `{name}` has no value and no default"),
+        ));
+    };
+
     let node = parse_value(name, parameter, written)?;
-    refuse_plaintext(name, parameter, &node, true, "value")?;
+    refuse_plaintext(name, parameter, &node, SecretRule::OnlyReferences, "value")?;
     check_constraints(name, parameter, &node)?;
     Ok((source, node))
 }
@@ -319,26 +325,44 @@ pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool
     is_no_echo && !is_fetched && pieces(value, true).pieces().iter().any(is_plain)
 }
 
-/// Refuses a plain text value for a `NoEcho` parameter.
-///
-/// If `strict` is true, the value must consist of dynamic references alone. Otherwise one secret in it is
-/// enough, because the plain text around it is already in the template of the parent.
-fn refuse_plaintext(name: &str, parameter: &Parameter, node: &Node, strict: bool, label: &str) -> Result<()> {
-    fn is_secret(node: &Node, strict: bool) -> bool {
+/// What the value of a `NoEcho` parameter has to consist of.
+#[derive(Clone, Copy)]
+enum SecretRule {
+    /// The value must consist of dynamic references alone.
+    OnlyReferences,
+    /// One dynamic reference is enough. This holds for a value that a parent passes, because the plain text around the reference is
+    /// in the parent's template anyway.
+    AnyReference,
+}
+
+impl SecretRule {
+    fn allows(self, node: &Node) -> bool {
         match node {
             Node::Text(text) => {
-                let secret = |piece: &Piece| !matches!(piece, Piece::Plain(_));
+                let is_secret = |piece: &Piece| !matches!(piece, Piece::Plain(_));
                 let pieces = text.pieces();
-                pieces.is_empty()
-                    || if strict { pieces.iter().all(secret) } else { pieces.iter().any(secret) }
+                match self {
+                    Self::OnlyReferences => pieces.iter().all(is_secret),
+                    Self::AnyReference => pieces.is_empty() || pieces.iter().any(is_secret),
+                }
             }
-            Node::List(items) => items.iter().all(|item| is_secret(item, strict)),
+            Node::List(items) => items.iter().all(|item| self.allows(item)),
             Node::Unknown(_) => true,
             _ => false,
         }
     }
+}
+
+/// Refuses a plain text value for a `NoEcho` parameter. `label` is the word for the value in the message.
+fn refuse_plaintext(
+    name: &str,
+    parameter: &Parameter,
+    node: &Node,
+    rule: SecretRule,
+    label: &str,
+) -> Result<()> {
     // The value of a parameter of an SSM type is the name of an SSM parameter, which is not a secret.
-    if !parameter.no_echo || parameter.is_fetched() || is_secret(node, strict) {
+    if !parameter.no_echo || parameter.is_fetched() || rule.allows(node) {
         return Ok(());
     }
     Err(Error::new(

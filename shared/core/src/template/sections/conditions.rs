@@ -24,6 +24,7 @@ pub fn conditions(
         let message = "the conditions of a template were evaluated before its loops were expanded";
         return Err(Error::new(Code::InternalError, message));
     }
+
     let undecided = IndexMap::new();
     let root = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
     let root = Path::Root(&root);
@@ -32,6 +33,7 @@ pub fn conditions(
         analyzer.visit_condition(expression, &root.key(name));
     }
     Error::all(analyzer.errors)?;
+
     let lookups = Lookups::default();
     let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
     let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
@@ -53,11 +55,16 @@ pub(crate) fn known_conditions(
     let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
     let root = TemplateLocation::stack(template.stack.as_str());
     let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
-    let decide = |name: &String| {
+
+    let mut decided = IndexMap::new();
+    for name in template.conditions.keys() {
+        // A failed evaluation leaves its conditions in `waiting`, where they would look like a cycle.
         evaluator.waiting.clear();
-        Some((name.clone(), evaluator.evaluate_named(name, &Path::Root(&root)).ok()?))
-    };
-    template.conditions.keys().filter_map(decide).collect()
+        if let Ok(value) = evaluator.evaluate_named(name, &Path::Root(&root)) {
+            decided.insert(name.clone(), value);
+        }
+    }
+    decided
 }
 
 /// Evaluates conditions. Each is evaluated once, when it is needed for the first time.

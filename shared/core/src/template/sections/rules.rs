@@ -121,8 +121,8 @@ impl RuleChecker<'_> {
                 self.add_error(Code::InvalidTemplate, message, at);
                 continue;
             };
-            let holds = self.evaluate(assert, &at.key("Assert"));
-            if applies == Some(true) && holds == Some(false) {
+            let result = self.evaluate(assert, &at.key("Assert"));
+            if applies == Some(true) && result == Some(false) {
                 violations.push(self.violation(name, fields.get("AssertDescription"), at));
             }
         }
@@ -165,13 +165,13 @@ impl RuleChecker<'_> {
     fn evaluate(&mut self, expression: &Value, at: &Path<'_>) -> Option<bool> {
         let call = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
         let Some((name, argument)) = call else {
-            let functions = list(ASSERTION_FUNCTIONS);
+            let functions = quoted_list(ASSERTION_FUNCTIONS);
             let message = format!("an assertion must be a call of {functions}, not {}", kind(expression));
             self.add_error(Code::InvalidIntrinsic, message, at);
             return None;
         };
         let at = &at.key(name);
-        let (counts, takes) = match name.as_str() {
+        let (allowed_lengths, expected_arguments) = match name.as_str() {
             "Fn::Not" => (1..=1, "a list of one function"),
             "Fn::And" | "Fn::Or" => (2..=10, "a list of 2 to 10 functions"),
             "Fn::Equals" | "Fn::Contains" | "Fn::EachMemberEquals" | "Fn::EachMemberIn" => {
@@ -182,8 +182,8 @@ impl RuleChecker<'_> {
                 return None;
             }
         };
-        let Some(items) = argument.as_array().filter(|items| counts.contains(&items.len())) else {
-            self.add_error(Code::InvalidIntrinsic, format!("`{name}` takes {takes}"), at);
+        let Some(items) = argument.as_array().filter(|items| allowed_lengths.contains(&items.len())) else {
+            self.add_error(Code::InvalidIntrinsic, format!("`{name}` takes {expected_arguments}"), at);
             return None;
         };
         match name.as_str() {
@@ -202,12 +202,16 @@ impl RuleChecker<'_> {
                 let left = left?;
                 let right = right?;
                 compare(name, &left, &right).or_else(|| {
-                    let takes = match name.as_str() {
+                    let expected_arguments = match name.as_str() {
                         "Fn::Equals" => "two strings",
                         "Fn::EachMemberIn" => "two lists of strings",
                         _ => "a list of strings and a string",
                     };
-                    self.add_error(Code::InvalidIntrinsic, format!("`{name}` takes {takes}"), at);
+                    self.add_error(
+                        Code::InvalidIntrinsic,
+                        format!("`{name}` takes {expected_arguments}"),
+                        at,
+                    );
                     None
                 })
             }
@@ -223,7 +227,7 @@ impl RuleChecker<'_> {
         } else {
             let message = format!("`{name}` is not a function that a rule can use");
             Error::new(Code::UnsupportedIntrinsic, message)
-                .hint(format!("a rule can use {}", list(ASSERTION_FUNCTIONS)))
+                .hint(format!("a rule can use {}", quoted_list(ASSERTION_FUNCTIONS)))
                 .suggest(name, ASSERTION_FUNCTIONS.iter().copied())
         };
         self.errors.push(error.detail("fragment", name).location(&at.location()));
@@ -279,7 +283,7 @@ impl RuleChecker<'_> {
     /// Evaluates `{"Fn::RefAll": type}`: all values of the type that exist in the account and region.
     fn all_of_type(&mut self, argument: &Value, at: &Path<'_>) -> Option<Operand> {
         let Some(name) = argument.as_str().filter(|name| parameters::is_aws_specific(name)) else {
-            return self.malformed("`Fn::RefAll` takes an AWS-specific parameter type", argument, at);
+            return self.report_malformed("`Fn::RefAll` takes an AWS-specific parameter type", argument, at);
         };
         if name == UNLISTABLE_TYPE {
             let error =
@@ -298,8 +302,8 @@ impl RuleChecker<'_> {
     /// the attributes that exist. For any other parameter it is a string, which is empty if the attribute
     /// does not exist.
     fn value_of(&mut self, argument: &Value, at: &Path<'_>) -> Option<Operand> {
-        let Some((name, attribute)) = pair(argument) else {
-            return self.malformed("`Fn::ValueOf` takes `[parameter, attribute]`", argument, at);
+        let Some((name, attribute)) = two_strings(argument) else {
+            return self.report_malformed("`Fn::ValueOf` takes `[parameter, attribute]`", argument, at);
         };
         let Some(parameter) = self.template.parameters.get(name) else {
             return self.parameter_value(name, at);
@@ -319,8 +323,8 @@ impl RuleChecker<'_> {
     /// Evaluates `{"Fn::ValueOfAll": [type, attribute]}`: the attributes of all parameters of the type, as
     /// far as they exist.
     fn value_of_all(&mut self, argument: &Value, at: &Path<'_>) -> Option<Operand> {
-        let Some((type_name, attribute)) = pair(argument) else {
-            return self.malformed("`Fn::ValueOfAll` takes `[type, attribute]`", argument, at);
+        let Some((type_name, attribute)) = two_strings(argument) else {
+            return self.report_malformed("`Fn::ValueOfAll` takes `[type, attribute]`", argument, at);
         };
         let type_name = self.type_with_attribute(type_name, attribute, at)?;
         let declared = &self.template.parameters;
@@ -343,11 +347,14 @@ impl RuleChecker<'_> {
         }
         let hint = match known {
             Some((_, attributes)) => {
-                format!("the type has the attributes {}", list(&[&["Tags.<key>"], *attributes].concat()))
+                format!(
+                    "the type has the attributes {}",
+                    quoted_list(&[&["Tags.<key>"], *attributes].concat())
+                )
             }
             None => format!(
                 "only these types have attributes: {}",
-                list(&ATTRIBUTES.iter().map(|(name, _)| *name).collect::<Vec<_>>())
+                quoted_list(&ATTRIBUTES.iter().map(|(name, _)| *name).collect::<Vec<_>>())
             ),
         };
         let message = format!("parameters of type `{type_name}` have no attribute `{attribute}`");
@@ -381,8 +388,13 @@ impl RuleChecker<'_> {
         Some(found)
     }
 
-    fn malformed(&mut self, takes: &str, argument: &Value, at: &Path<'_>) -> Option<Operand> {
-        self.add_error(Code::InvalidIntrinsic, format!("{takes}, not {}", kind(argument)), at);
+    fn report_malformed(
+        &mut self,
+        expected_arguments: &str,
+        argument: &Value,
+        at: &Path<'_>,
+    ) -> Option<Operand> {
+        self.add_error(Code::InvalidIntrinsic, format!("{expected_arguments}, not {}", kind(argument)), at);
         None
     }
 
@@ -408,7 +420,7 @@ impl RuleChecker<'_> {
 }
 
 /// Returns the two strings that an argument consists of.
-fn pair(argument: &Value) -> Option<(&str, &str)> {
+fn two_strings(argument: &Value) -> Option<(&str, &str)> {
     match argument.as_array()?.as_slice() {
         [Value::String(first), Value::String(second)] => Some((first, second)),
         _ => None,
@@ -454,7 +466,7 @@ fn compare(name: &str, left: &Operand, right: &Operand) -> Option<bool> {
     })
 }
 
-fn list(names: &[&str]) -> String {
+fn quoted_list(names: &[&str]) -> String {
     names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 

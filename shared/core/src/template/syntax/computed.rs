@@ -65,6 +65,7 @@ impl Template {
             return Ok(());
         }
 
+        // The parser ignores computed policies. Each is removed here, and written back below unless it is `AWS::NoValue`.
         for (logical_id, policy, _) in &policies {
             if let Some(resource) = document["Resources"][logical_id].as_object_mut() {
                 resource.shift_remove(*policy);
@@ -75,9 +76,9 @@ impl Template {
         // be computed.
         let root = TemplateLocation::stack(self.stack.as_str());
         let mut undecided = Self { unexpanded: None, ..self.parse_again(document)? };
-        let none = IndexMap::new();
+        let no_conditions = IndexMap::new();
         let lookups = Lookups::default();
-        let scope = Scope::before_deploy(&undecided, bound, &none, pseudo, &lookups);
+        let scope = Scope::before_deploy(&undecided, bound, &no_conditions, pseudo, &lookups);
         let mut in_conditions = Computation { scope, has_extensions, errors: Vec::new() };
         if let Some(Value::Object(entries)) = document.get_mut("Conditions") {
             in_conditions.compute_names_in_map(entries, &root.down("Conditions"));

@@ -196,14 +196,15 @@ impl Expansion<'_> {
         map: &mut Map<String, Value>,
         at: &TemplateLocation,
     ) {
-        let form = "write the loop as `\"Fn::ForEach::Name\": [identifier, collection, {key: fragment}]`";
+        let syntax_hint =
+            "write the loop as `\"Fn::ForEach::Name\": [identifier, collection, {key: fragment}]`";
         let parts = match argument {
             Value::Array(parts) => <[Value; 3]>::try_from(parts).ok(),
             _ => None,
         };
         let Some([Value::String(identifier), mut collection, Value::Object(fragment)]) = parts else {
             let message = format!("`{key}` takes an identifier, a collection and the entries to repeat");
-            return self.add_error(message, at, form);
+            return self.add_error(message, at, syntax_hint);
         };
         let name = key.strip_prefix(LOOP_PREFIX).unwrap_or_default();
         let is_alphanumeric =
@@ -211,12 +212,12 @@ impl Expansion<'_> {
         if !is_alphanumeric(name) || !is_alphanumeric(&identifier) {
             let message =
                 format!("the name and the identifier of `{key}` must consist of letters and digits");
-            return self.add_error(message, at, form);
+            return self.add_error(message, at, syntax_hint);
         }
-        let taken = self.template.parameters.contains_key(&identifier)
+        let is_taken = self.template.parameters.contains_key(&identifier)
             || self.template.resources.contains_key(identifier.as_str())
             || variables.iter().any(|(outer, _)| *outer == identifier);
-        if taken {
+        if is_taken {
             let message = format!(
                 "the identifier `{identifier}` of `{key}` is already used by a parameter, a resource or a loop"
             );

@@ -15,7 +15,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{self, Fault};
 use crate::name::LogicalId;
 use crate::template::cloudformation_only::{
-    BY_CLOUDFORMATION, move_attributes, note_macros, remove_attributes,
+    BY_CLOUDFORMATION, copy_attributes_into_properties, note_macros, remove_attributes,
 };
 use crate::template::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use crate::template::sections::parameters::Parameter;
@@ -107,7 +107,7 @@ impl Template {
             remove_attributes(&mut template.resources);
         } else {
             // This is what `AWS::StackName` returns in a nested stack.
-            move_attributes(&mut template.resources, &flatten(stack));
+            copy_attributes_into_properties(&mut template.resources, &flatten(stack));
         }
         Ok(template)
     }

@@ -17,8 +17,8 @@ pub(crate) enum SubPart<'a> {
 pub(crate) fn parts(text: &str) -> Vec<SubPart<'_>> {
     let mut parts = Vec::new();
     let mut rest = text;
-    while let Some((before, (inside, after))) =
-        opening(rest).and_then(|(before, tail)| Some((before, tail.split_once('}')?)))
+    while let Some((before, tail)) = split_at_placeholder(rest)
+        && let Some((inside, after)) = tail.split_once('}')
     {
         if !before.is_empty() {
             parts.push(SubPart::Text(before));
@@ -37,7 +37,7 @@ pub(crate) fn parts(text: &str) -> Vec<SubPart<'_>> {
 
 /// Splits a text at the next `${`. It searches byte by byte, because user data of several megabytes may
 /// contain only a few.
-fn opening(text: &str) -> Option<(&str, &str)> {
+fn split_at_placeholder(text: &str) -> Option<(&str, &str)> {
     let bytes = text.as_bytes();
     let at = memchr::memchr_iter(b'$', bytes).find(|at| bytes.get(at + 1) == Some(&b'{'))?;
     Some((text.get(..at)?, text.get(at + 2..)?))

@@ -1,5 +1,7 @@
 //! Converts a template from YAML to JSON, which is all that the other modules read.
 //!
+//! Tags become the long forms of functions: `!GetAtt Queue.Arn` becomes `{"Fn::GetAtt": ["Queue", "Arn"]}`.
+//!
 //! Source: AWS CloudFormation User Guide, "CloudFormation template format": YAML 1.1 without aliases and merges.
 
 use serde_json::{Map, Value, json};
@@ -23,12 +25,16 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
          UTF-8",
         )
     })?;
+
+    // The collections that have begun but not ended, the outermost first. Each complete value is added to the last one.
     let mut open: Vec<Collection> = Vec::new();
     for event in Parser::new_from_str(&text) {
         let (event, span) = event.map_err(|error| refused("a syntax error", error.marker().line()))?;
         let value = match event {
             Event::Scalar { value, .. } if open.last().is_some_and(Collection::wants_key) => {
-                open.last_mut().into_iter().for_each(|mapping| mapping.key = Some(value.to_string()));
+                if let Some(mapping) = open.last_mut() {
+                    mapping.key = Some(value.to_string());
+                }
                 continue;
             }
             Event::SequenceStart { .. } | Event::MappingStart { .. }
@@ -47,10 +53,12 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
                 open.push(Collection::new(json!({}), tag.as_deref()));
                 continue;
             }
-            Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } => plain(&value),
-            Event::Scalar { value, tag, .. } => call(tag.as_deref().and_then(function), json!(value)),
+            Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } => {
+                parse_plain_scalar(&value)
+            }
+            Event::Scalar { value, tag, .. } => wrap_in_call(tag.as_deref().and_then(function), json!(value)),
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                open.pop().map(|other| call(other.function, other.value)).unwrap_or_default()
+                open.pop().map(|ended| wrap_in_call(ended.function, ended.value)).unwrap_or_default()
             }
             Event::Alias { .. } => {
                 let alias = "an alias, which CloudFormation does not allow either,";
@@ -72,6 +80,7 @@ struct Collection {
     value: Value,
     /// The key whose value comes next.
     key: Option<String>,
+    /// The intrinsic function that the tag of the collection names.
     function: Option<String>,
 }
 
@@ -92,13 +101,17 @@ fn refused(problem: &str, line: usize) -> Error {
 
 /// Returns the long name of the intrinsic function for which a tag such as `!Sub` stands.
 fn function(tag: &Tag) -> Option<String> {
-    (!tag.is_yaml_core_schema()).then(|| match tag.suffix() {
+    if tag.is_yaml_core_schema() {
+        return None;
+    }
+    Some(match tag.suffix() {
         name @ ("Ref" | "Condition") => name.to_owned(),
         name => format!("Fn::{name}"),
     })
 }
 
-fn call(function: Option<String>, argument: Value) -> Value {
+/// Returns a call of `function` with the `argument`, or the argument alone if there is no function.
+fn wrap_in_call(function: Option<String>, argument: Value) -> Value {
     let Some(function) = function else { return argument };
     let parts = if function == "Fn::GetAtt" {
         argument.as_str().and_then(|text| text.split_once('.')).map(|parts| json!(parts))
@@ -109,7 +122,7 @@ fn call(function: Option<String>, argument: Value) -> Value {
 }
 
 /// Reads a scalar without quotes. A number with a leading zero, such as the id of an account, stays a text.
-fn plain(text: &str) -> Value {
+fn parse_plain_scalar(text: &str) -> Value {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         "true" | "True" | "TRUE" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => true.into(),

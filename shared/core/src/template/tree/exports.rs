@@ -1,5 +1,8 @@
-//! Imports between the stacks of one tree (requirement E40). No record has such an export before the first deploy, so its value
-//! comes from the template that exports it, like an output of a nested stack.
+//! Resolves imports between the stacks of one tree (requirement E40).
+//!
+//! For example, the nested stack `Api` imports `TableArn`, which its sibling `Data` exports. No record has that export before the first
+//! deploy, so its value is evaluated from the template of `Data`, like an output of a nested stack. The parent's resource `Api` also
+//! gets a dependency on its resource `Data`.
 
 use indexmap::IndexMap;
 
@@ -35,13 +38,13 @@ impl StackTree<'_> {
         exports
     }
 
-    /// Returns the export of another stack of the tree than the one at `path` (requirement E40).
+    /// Returns the export with this name, unless the stack at `path` exports it itself (requirement E40).
     pub(super) fn export(&self, path: &StackPath, name: &ExportName) -> Option<&Export> {
         self.exports.get(name).filter(|export| export.path != path)
     }
 
-    /// Returns the dependencies that arise because one stack of the tree imports what another one exports. Both
-    /// ends are in the innermost stack that contains the two, as if its template had a `DependsOn`.
+    /// Returns the dependencies that arise because one stack of the tree imports what another one exports, as pairs of importer and
+    /// exporter. Both are resources of the innermost stack that contains the two stacks, as if its template had a `DependsOn`.
     pub(super) fn imports_within(&self) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
         let mut found = Vec::new();
         if self.exports.is_empty() {
@@ -52,16 +55,16 @@ impl StackTree<'_> {
             let reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
             for (name, locations) in &reads.exports {
                 let Some(export) = self.export(path, name) else { continue };
-                let around = innermost_common_stack(path, &export.path);
-                let exporters = match child_towards(&around, &export.path) {
+                let common_stack = innermost_common_stack(path, &export.path);
+                let exporters = match child_towards(&common_stack, &export.path) {
                     Some(nested) => vec![nested],
-                    None => self.resources_of(export)?,
+                    None => self.resources_behind_export(export)?,
                 };
                 for location in locations {
-                    let importer = match (child_towards(&around, path), &location.logical_id) {
+                    let importer = match (child_towards(&common_stack, path), &location.logical_id) {
                         (Some(nested), _) => nested,
                         (None, Some(logical_id)) => path.join(logical_id),
-                        // An output is evaluated when everything is there.
+                        // The import is in an output, and outputs are evaluated after all resources.
                         (None, None) => continue,
                     };
                     found.extend(exporters.iter().map(|exporter| (importer.clone(), exporter.clone())));
@@ -72,7 +75,7 @@ impl StackTree<'_> {
     }
 
     /// Returns the ids of the resources to which an exported output refers.
-    fn resources_of(&self, export: &Export) -> Result<Vec<ResourceAddress>> {
+    fn resources_behind_export(&self, export: &Export) -> Result<Vec<ResourceAddress>> {
         let stack = self.stack(&export.path)?;
         let references = stack.template.output_references(&stack.conditions);
         let ids = references.get(export.output.as_str()).into_iter().flatten();
@@ -80,12 +83,13 @@ impl StackTree<'_> {
     }
 
     /// Evaluates an export that another stack of the tree imports.
-    fn import(&self, export: &Export, known: ValueSources<'_>) -> Result<Node> {
+    fn import(&self, export: &Export, sources: ValueSources<'_>) -> Result<Node> {
         let Export { path, output } = export;
         let stack = self.stack(path)?;
         let Some(found) = stack.template.outputs.get(output) else {
             return Err(Error::new(Code::InternalError, format!("{} has no output `{output}`", stack.key)));
         };
+        // A chain of imports that is longer than the number of exports has visited one of them twice.
         if self.depth.get() > self.exports.len() {
             let message = format!("the value of output `{output}` of {} depends on itself", stack.key);
             let location =
@@ -95,7 +99,7 @@ impl StackTree<'_> {
                 .location(&location));
         }
         self.depth.set(self.depth.get() + 1);
-        let value = self.output(path, output, &found.value, known);
+        let value = self.output(path, output, &found.value, sources);
         self.depth.set(self.depth.get() - 1);
         value
     }
@@ -104,11 +108,11 @@ impl StackTree<'_> {
 /// Returns the path of the innermost stack that contains two others.
 fn innermost_common_stack(one: &StackPath, other: &StackPath) -> StackPath {
     let mut common = StackPath::ROOT;
-    for (own, others) in one.segments().zip(other.segments()) {
-        if own != others {
+    for (segment, other_segment) in one.segments().zip(other.segments()) {
+        if segment != other_segment {
             break;
         }
-        common = common.child(&own);
+        common = common.child(&segment);
     }
     common
 }
@@ -123,19 +127,19 @@ fn child_towards(outer: &StackPath, inner: &StackPath) -> Option<ResourceAddress
 pub(super) struct StackImports<'r, 't> {
     pub tree: &'r StackTree<'t>,
     pub path: &'r StackPath,
-    pub known: ValueSources<'r>,
+    pub sources: ValueSources<'r>,
 }
 
 impl Imports for StackImports<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
         match self.tree.export(self.path, export) {
-            Some(export) => self.tree.import(export, self.known),
-            None => self.known.imports.import(export),
+            Some(export) => self.tree.import(export, self.sources),
+            None => self.sources.imports.import(export),
         }
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
-        self.known.imports.output(read)
+        self.sources.imports.output(read)
     }
 }
 

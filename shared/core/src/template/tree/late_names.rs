@@ -1,6 +1,9 @@
-//! Exports that a nested stack names after a resource of its parent, as the GraphQL construct of Amplify does. Such a name is known
-//! only once that resource exists, but the order of the resources has to be known before. So within the tree, the export goes by a
-//! pattern in which the resource stands for its value.
+//! Links imports to exports whose names are known only late, because a nested stack builds them from a resource of its parent.
+//!
+//! The GraphQL construct of Amplify does that: a nested stack exports `<id of the API>:Table`, and a sibling imports it. The name is known
+//! only once the API exists, but the order of the resources has to be known before. So within the tree, the export is registered under
+//! a *pattern* with a placeholder for the unknown part, such as `${Api.ApiId}:Table`. Each import whose name has the same pattern is
+//! rewritten to that literal pattern, and is then resolved like any other import within the tree.
 
 use indexmap::IndexMap;
 use serde_json::Value;
@@ -20,19 +23,20 @@ impl StackTree<'_> {
         let mut by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
         for path in self.stacks.keys().filter(|path| !path.is_root()) {
             for (output, name) in self.computed_names(path, ValueSources::nothing()) {
-                if let Some(pattern) = pattern_of(&name) {
+                if let Some(pattern) = to_pattern(&name) {
                     by_pattern.entry(pattern).or_default().push(Export { path: path.clone(), output });
                 }
             }
         }
 
-        // Two parts of one unknown value look alike, so a pattern that occurs twice stands for neither export.
+        // Different parts of one unknown value get the same placeholder. So a pattern that occurs twice identifies neither export.
         by_pattern.retain(|_, exports| exports.len() == 1);
         if by_pattern.is_empty() {
             return;
         }
-        self.exports
-            .extend(by_pattern.into_iter().map(|(pattern, mut exports)| (pattern, exports.remove(0))));
+        for (pattern, mut exports) in by_pattern {
+            self.exports.insert(pattern, exports.remove(0));
+        }
 
         let nested: Vec<StackPath> = self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
         for path in nested {
@@ -43,14 +47,14 @@ impl StackTree<'_> {
         }
     }
 
-    /// Returns the names of the exports of a stack that expressions compute, as far as `known` has their values.
-    pub(crate) fn known_export_names(&self, path: &StackPath, known: ValueSources<'_>) -> Vec<ExportName> {
-        let names = self.computed_names(path, known);
+    /// Returns the export names of a stack that are computed by expressions, as far as `sources` has the values for them.
+    pub(crate) fn known_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<ExportName> {
+        let names = self.computed_names(path, sources);
         names.iter().filter_map(|(_, name)| name.as_plain()).map(ExportName::from).collect()
     }
 
     /// Returns the outputs whose export names are expressions, each with that name.
-    fn computed_names(&self, path: &StackPath, known: ValueSources<'_>) -> Vec<(String, Text)> {
+    fn computed_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<(String, Text)> {
         let find = |scope: &Scope<'_>| {
             let mut names = Vec::new();
             for (id, output) in &scope.template.outputs {
@@ -63,14 +67,14 @@ impl StackTree<'_> {
             }
             Ok(names)
         };
-        self.scope(path, known, find).unwrap_or_default()
+        self.scope(path, sources, find).unwrap_or_default()
     }
 
-    /// Returns the template of a stack, in which each import of such an export names its pattern.
+    /// Returns a copy of a stack's template in which each import of a late name is replaced by an import of its pattern.
     fn with_patterns(&self, path: &StackPath) -> Result<Template> {
         self.scope(path, ValueSources::nothing(), |scope| {
             let pattern_for = |argument: &Value| {
-                let pattern = pattern_of(&computed_text(argument, scope)?)?;
+                let pattern = to_pattern(&computed_text(argument, scope)?)?;
                 self.export(path, &pattern).is_some().then_some(pattern)
             };
 
@@ -86,13 +90,16 @@ impl StackTree<'_> {
     }
 }
 
+/// Evaluates a function call to a text. Returns `None` for a literal, and if the evaluation fails.
 fn computed_text(expression: &Value, scope: &Scope<'_>) -> Option<Text> {
-    expression.as_object()?;
+    if !expression.is_object() {
+        return None;
+    }
     evaluate(expression, scope, &TemplateLocation::default()).ok()?.scalar_text()
 }
 
-/// Returns a pattern such as `${Api.ApiId}:Table`, or `None` for a name that does not wait for resources alone.
-fn pattern_of(name: &Text) -> Option<ExportName> {
+/// Returns a pattern such as `${Api.ApiId}:Table`. Returns `None` if the name is known, has a secret, or waits for anything but resources.
+fn to_pattern(name: &Text) -> Option<ExportName> {
     name.unknown()?;
     let parts = name.pieces().iter().map(|piece| match piece {
         Piece::Plain(text) => Some(text.clone()),
@@ -105,6 +112,7 @@ fn pattern_of(name: &Text) -> Option<ExportName> {
     parts.collect::<Option<String>>().map(ExportName::from)
 }
 
+/// Replaces the argument of each `Fn::ImportValue` for which `new_name` returns a name.
 fn rename_imports(expression: &mut Value, new_name: &dyn Fn(&Value) -> Option<ExportName>) {
     if let Some(argument) = expression.get_mut(import_value::FUNCTION.name) {
         if let Some(name) = new_name(argument) {

@@ -144,6 +144,9 @@ fn p14_a_role_that_may_signal_the_stack_may_signal_those_of_its_resources() {
         "May": { "Type": "AWS::IAM::ManagedPolicy", "Properties": { "PolicyDocument": { "Statement": statements } } },
     }));
     let statements = &found["May"].properties["PolicyDocument"]["Statement"];
-    assert_eq!(statements[0]["Resource"], json!([{ "Ref": "AWS::StackId" }, { "Fn::Sub": OWN_STACKS }]));
+    assert_eq!(
+        statements[0]["Resource"],
+        json!([{ "Ref": "AWS::StackId" }, { "Fn::Sub": SINGLE_RESOURCE_STACKS }])
+    );
     assert_eq!(statements[1]["Resource"], "*");
 }
