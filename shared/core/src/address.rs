@@ -32,7 +32,7 @@ identifier!(
 impl StackPath {
     pub const ROOT: Self = Self(String::new());
 
-    /// Returns [`Self::ROOT`] for a place that needs a lasting reference.
+    /// Returns [`Self::ROOT`] for callers that need a `'static` reference.
     pub fn root() -> &'static Self {
         const { &Self::ROOT }
     }
@@ -103,18 +103,18 @@ impl StackPath {
 }
 
 impl ResourceAddress {
-    /// Returns the address of a resource state that is looked at apart from any stack, such as a retained one. No resource has it.
+    /// Returns the empty address, which no resource has. It is used for a resource state outside of any stack, such as a retained one.
     pub fn detached() -> &'static Self {
         const { &Self(String::new()) }
     }
 
     /// Returns the path of the stack that has the resource.
     pub fn stack(&self) -> StackPath {
-        self.halves().0.into()
+        self.split_at_last_separator().0.into()
     }
 
     pub fn logical_id(&self) -> LogicalId {
-        LogicalId::unchecked(self.halves().1)
+        LogicalId::unchecked(self.split_at_last_separator().1)
     }
 
     /// Returns both the path of the stack and the logical id.
@@ -122,7 +122,7 @@ impl ResourceAddress {
         (self.stack(), self.logical_id())
     }
 
-    fn halves(&self) -> (&str, &str) {
+    fn split_at_last_separator(&self) -> (&str, &str) {
         self.0.rsplit_once(SEPARATOR).unwrap_or(("", &self.0))
     }
 

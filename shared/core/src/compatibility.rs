@@ -1,5 +1,5 @@
-//! Names that programs may use because a released version of the client library has them in its signatures. cdkd itself uses none.
-//! The modules in which they stood export them again.
+//! Keeps old names working that a released version of the client library has in its signatures, so that programs built on it still
+//! compile. Each forwards to today's name, and cdkd itself uses none. The modules that once defined them export them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,12 +77,12 @@ impl EntryKey {
     }
 }
 
-/// The types that the client's signatures have from [`crate::run::steps::finish`].
+/// The types that the client's signatures name by their earlier path, [`crate::run::steps::finish`].
 pub mod finish {
     pub use crate::run::documents::result::{Outcome, StackReport, StackResult, StackSummary};
 }
 
-/// The types that the fields of those have from [`crate::run::steps::apply`].
+/// The types in the fields of those in `finish`. Their earlier path is [`crate::run::steps::apply`].
 pub mod apply {
     pub use crate::run::documents::done::{DoneStep, Work};
 }

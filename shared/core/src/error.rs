@@ -358,7 +358,7 @@ pub struct Cause {
 pub const DIAGNOSIS: &str = "diagnosis";
 
 impl Cause {
-    /// Returns the error that this is the cause of.
+    /// Converts the cause back into an error.
     pub fn to_error(&self) -> Error {
         Error::from_cause(&serde_json::json!(self))
     }
@@ -544,11 +544,16 @@ impl Error {
         if errors.len() < 2 {
             return errors.into_iter().next().map_or(Ok(()), Err);
         }
-        let flat = errors.into_iter().flat_map(|mut error| {
-            let combined = std::mem::take(&mut error.0.combined);
-            if combined.is_empty() { vec![error] } else { combined }
-        });
-        let flat: Vec<Error> = flat.collect();
+
+        let mut flat = Vec::new();
+        for mut error in errors {
+            if error.0.combined.is_empty() {
+                flat.push(error);
+            } else {
+                flat.append(&mut error.0.combined);
+            }
+        }
+
         let Some(first) = flat.first().cloned() else { return Ok(()) };
         let mut error = Error::new(first.code(), String::new());
         error.0.hint = first.0.hint;

@@ -12,6 +12,7 @@ pub(crate) struct Cycle(pub Vec<usize>);
 /// Sorts the nodes `0..dependencies.len()` so that each comes after its dependencies. Apart from that, they keep their order, which the
 /// sorts of `petgraph` do not promise.
 pub(crate) fn topological_order(dependencies: &[Vec<usize>]) -> Result<Vec<usize>, Cycle> {
+    // This is Kahn's algorithm. A node is ready once all its dependencies are sorted, and the lowest ready node comes next.
     let mut unsorted_dependencies: Vec<usize> = dependencies.iter().map(Vec::len).collect();
     let mut dependents: Vec<Vec<usize>> = vec![Vec::new(); dependencies.len()];
     let mut ready = BTreeSet::new();
@@ -58,7 +59,7 @@ fn find_cycle(dependencies: &[Vec<usize>], unsorted_dependencies: &[usize]) -> C
     Cycle(path.into_iter().collect())
 }
 
-/// Returns the items at the start, and all to which `next` leads from them, directly or through others.
+/// Returns the items in `start`, and all to which `next` leads from them, directly or through others, in depth-first order.
 pub(crate) fn reachable<T: Clone + Eq + Hash>(
     start: impl IntoIterator<Item = T>,
     next: impl Fn(&T) -> Vec<T>,

@@ -43,13 +43,14 @@ pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
         [0xef, 0xbb, 0xbf, rest @ ..] => return rest.to_vec(),
         [0xff, 0xfe, rest @ ..] => (rest, false),
         [0xfe, 0xff, rest @ ..] => (rest, true),
+        // Without a mark, UTF-16 shows in the zero byte beside a first character that is ASCII.
         all @ [1..=0x7f, 0, ..] => (all, false),
         all @ [0, 1..=0x7f, ..] => (all, true),
         _ => return file,
     };
-    let unit = if is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
+    let decode_unit = if is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
     let (units, rest) = units.as_chunks();
-    let text = String::from_utf16(&units.iter().copied().map(unit).collect::<Vec<_>>());
+    let text = String::from_utf16(&units.iter().copied().map(decode_unit).collect::<Vec<_>>());
     match text {
         Ok(text) if rest.is_empty() => text.into_bytes(),
         _ => file,
@@ -173,7 +174,7 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     [true, false].into_iter().find(|flag| text.eq_ignore_ascii_case(&flag.to_string()))
 }
 
-/// Whether a value is an object of features, none of which is enabled.
+/// Whether an object holds only `"Enabled": false` and other such objects, as in `{"Logs": {"Enabled": false}}`. An empty object counts.
 pub fn is_switched_off(value: &Value) -> bool {
     value.as_object().is_some_and(|members| {
         members.iter().all(|(name, member)| name == "Enabled" && *member == false || is_switched_off(member))

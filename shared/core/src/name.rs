@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::arn::Arn;
 use crate::error::{Code, Error};
 
+/// Declares a type for texts that have a fixed form. `$parse` returns the normalized text if it is valid, and `$form` describes valid
+/// texts in the error message.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $parse:expr, $form:literal) => {
         $(#[$doc])*
@@ -248,7 +250,7 @@ name!(
 reads_as_text!(LogicalId);
 
 impl LogicalId {
-    /// Takes a part of an address as it is. The records of other tools may have ids that no template could.
+    /// Creates a logical id without checking its form, because the records of other tools may have ids that no template could.
     pub(crate) fn unchecked(text: &str) -> Self {
         Self(text.to_owned())
     }

@@ -209,7 +209,8 @@ impl NextCommand {
         Self::new("rollback").with_stacks(stacks)
     }
 
-    /// Rolls stacks back to a point such as `RUN~1`. Without stacks it means all that the run has had, and so it does for too many to name.
+    /// Rolls stacks back to a point such as `RUN~1`. A command without stacks rolls back all stacks of that run. That form is also used
+    /// if there are too many stacks to name.
     pub fn rollback_to<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, point: &str) -> Self {
         const MOST_NAMED: usize = 20;
 
@@ -238,7 +239,7 @@ impl NextCommand {
         Self::new("state restore").with_stacks([stack])
     }
 
-    /// Declares that the present state record, or its absence, is meant.
+    /// Accepts the present state record, or its absence, as the right one.
     pub fn accept_state(stack: &RecordKey) -> Self {
         Self::restore_state(stack).with_switch("--accept")
     }

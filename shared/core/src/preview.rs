@@ -1,5 +1,8 @@
 //! Reads a text of a [preview](crate::value::Node::preview) back into its known and its unknown parts. Plans are stored and compared as
 //! previews, and no other module knows how they mark what is unknown.
+//!
+//! An unknown part is its reason in parentheses. So ``arn:aws:s3:::(known after `Bucket`)/*`` has two known parts around one that waits
+//! for the resource `Bucket`.
 
 use serde_json::Value;
 
@@ -48,16 +51,20 @@ impl<'t> Preview<'t> {
             return self.0 == [Part::Known(text)];
         };
 
-        let mut rest = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+        let Some(mut rest) = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else {
+            return false;
+        };
+        // The known parts in between have to occur in their order.
         for part in between {
             if let Part::Known(known) = part {
-                rest = rest.and_then(|rest| Some(rest.split_once(known)?.1));
+                let Some((_, after)) = rest.split_once(known) else { return false };
+                rest = after;
             }
         }
-        rest.is_some()
+        true
     }
 
-    /// Writes the text again, with other words for the unknown parts for which a function has some.
+    /// Writes the text again. An unknown part is replaced by what `words` returns for it, and keeps its mark if that is `None`.
     pub fn replace(&self, words: impl Fn(&Reason) -> Option<String>) -> String {
         let written = self.0.iter().map(|part| match part {
             Part::Known(known) => (*known).to_owned(),
@@ -82,6 +89,7 @@ impl Reason {
         }
     }
 
+    /// Parses the text between the parentheses of a mark.
     fn parse(words: &str) -> Self {
         let value_after = |beginning: &str| {
             let value = words.strip_prefix(beginning)?.strip_prefix('`')?.strip_suffix('`')?;
@@ -105,18 +113,25 @@ pub(crate) fn has_unknown(preview: &Value) -> bool {
     unknowns(preview).next().is_some()
 }
 
-/// Splits a text at its first unknown part. A reason may have parentheses of its own, as those around the region of a stack.
+/// Splits a text at its first unknown part. A reason may contain parentheses itself, as in `Data (eu-west-1)`.
 fn first_unknown(text: &str) -> Option<(&str, Reason, &str)> {
-    text.match_indices('(').find_map(|(start, _)| {
-        let rest =
-            text.get(start + 1..).filter(|rest| rest.starts_with(PENDING) || rest.starts_with(MAY_CHANGE))?;
+    for (start, _) in text.match_indices('(') {
+        let rest = text.get(start + 1..)?;
+        if (rest.starts_with(PENDING) || rest.starts_with(MAY_CHANGE))
+            && let Some((words, after)) = split_at_closing_parenthesis(rest)
+        {
+            return Some((text.get(..start)?, Reason::parse(words), after));
+        }
+    }
+    None
+}
 
-        let mut depth = 1;
-        let (words, after) = rest.split_once(|letter| {
-            depth += i32::from(letter == '(') - i32::from(letter == ')');
-            depth == 0
-        })?;
-        Some((text.get(..start)?, Reason::parse(words), after))
+/// Splits a text that begins inside of parentheses at the one that closes them.
+fn split_at_closing_parenthesis(text: &str) -> Option<(&str, &str)> {
+    let mut depth = 1;
+    text.split_once(|letter| {
+        depth += i32::from(letter == '(') - i32::from(letter == ')');
+        depth == 0
     })
 }
 

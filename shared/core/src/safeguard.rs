@@ -1,5 +1,7 @@
-//! The checks without which an invariant breaks. The simulation switches each one off, to show that it finds the fault which it
-//! prevents. Nothing else does.
+//! Names the checks without which an invariant would break, so that tests can switch them off one at a time.
+//!
+//! The code guards such a check with `if Safeguard::ProveOwnership.is_on()`. The simulation runs [`without`] each safeguard, to show
+//! that it finds the fault which the safeguard prevents. In a real run, all safeguards are always on.
 
 use std::cell::Cell;
 
@@ -9,56 +11,58 @@ thread_local! {
     static SWITCHED_OFF: Cell<Option<Safeguard>> = const { Cell::new(None) };
 }
 
+/// Each variant states the rule that holds while the safeguard is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Safeguard {
     /// A delete needs proof that the stack owns the resource.
     ProveOwnership,
-    /// A create that would overwrite comes after an existence check.
+    /// A create that would overwrite an existing resource comes after an existence check.
     CheckBeforeCreate,
-    /// A physical resource stays while another resource state stands for it.
+    /// A physical resource is not deleted while another resource state stands for it.
     KeepSharedResources,
-    /// It then gets the properties of that resource state.
+    /// A shared attachment that is not deleted gets the properties of the resource state that still stands for it.
     HandOver,
     /// Only one step at a time works on a physical resource.
     LockIdentities,
+    /// An update keeps the tags that others have put on a resource.
     KeepForeignTags,
-    /// Only what the plan names is replaced.
+    /// A resource is replaced only if the plan says that it will or may be.
     ReplaceAsPlanned,
-    /// A replacement that was not certain looks for consumers.
+    /// Before a replacement that the plan could not foresee for certain, cdkd searches for consumers of the resource.
     ScanBeforeReplacement,
     /// An update that has failed half way is rolled back.
     UndoFailedUpdates,
-    /// What a failed delete has left is read before it is used.
+    /// After a failed delete, the resource is read before it is used again, because it may be gone.
     DoubtFailedDeletes,
-    /// A rollback keeps a replacement whose policy says so.
+    /// A rollback keeps the new resource of a replacement if its policy is `Retain`.
     RetainOnRollback,
     /// A generated name is never that of a retained resource.
     FreshNames,
-    /// A template that is deployed again gets its replaced resource back.
+    /// If an earlier template is deployed again, it reuses the resource that was replaced since.
     Revive,
-    /// A refused delete is repeated only with a consent, unless that can lose nothing.
+    /// A delete that has failed is repeated only with the user's consent, unless the resource has no state to lose.
     SpareLeftovers,
 
-    /// An export that passes an import on comes from the resources of that import.
+    /// An export whose value is imported from another stack has the provenance of that import.
     TraceImports,
-    /// A consumer holds the resources of the value that it was given, also when the export has another one.
+    /// A consumer holds the resources behind the value that it has imported, even after the export has got another value.
     ProtectEarlierValues,
-    /// It lets go of them when none of its resources has that value any more.
+    /// A consumer stops holding those resources when none of its own has the earlier value any more.
     ForgetEarlierValues,
-    /// A resource that has come from another stack may be held by the importers of that one.
+    /// A resource that was moved from another stack counts as possibly held by the consumers of that stack.
     ProtectMovedResources,
-    /// What a retired export keeps is not taken for an equal new resource.
+    /// The search for moves does not match a resource that a retired export keeps with an equal new resource.
     PinRetiredResources,
     /// The search for moves can read retired exports.
     MovesReadRetiredExports,
-    /// A move that was not finished goes on or back, as the templates say.
+    /// An unfinished move is completed or reverted, whichever the templates ask for.
     ResumeMoves,
-    /// A stack follows whichever stack has the export that it imports.
+    /// A consumer follows the stack that has the imported export now, even if another stack had it before.
     FollowExportNames,
     /// A consumer that holds no old value is not deployed.
     SpareCurrentConsumers,
-    /// Stacks that hold a resource go before its owner, however they have got it.
+    /// A stack that holds a resource is ordered before the stack that owns it, by whatever route it has got the value.
     OrderByHolds,
     /// `strong-ref-scan` searches for dependent stacks again before a clean-up.
     ScanBeforeCleanUp,
@@ -66,7 +70,7 @@ pub enum Safeguard {
     VerifyChecksum,
     /// The record switches to the new revision in the write that publishes its outputs.
     SwitchRevisionWithOutputs,
-    /// The role of a deploy is that of the stack only once the deploy has published.
+    /// The role of a deploy becomes the role of the stack only once the deploy has published its outputs.
     KeepRoleUntilPublished,
     /// A rollback publishes in the proxy stack only what the deployed revision allows.
     RollBackProxyStack,
@@ -74,11 +78,11 @@ pub enum Safeguard {
     PublishProxyStackEarly,
     /// A stack is released only if its revision describes its records.
     CheckBeforeRelease,
-    /// An attribute of a resource that will be updated may change.
+    /// A plan treats the attributes of a resource that will be updated as values that may change.
     DoubtAttributes,
     /// A producer is rolled back only after the early creates of later stacks.
     UndoEarlyCreatesFirst,
-    /// The record of a producer says which resources it offers, so that a later run looks for their holders.
+    /// A producer's record marks the resources whose values it offers for early creates, so that a later delete looks for their holders.
     ExposeEarlyValues,
 }
 

@@ -1,4 +1,4 @@
-//! Writes reports for people, in lines that fit a terminal.
+//! Formats texts for people and terminals: plurals, wrapped lines, escapes, times, durations and quoting for shells.
 
 use crate::timestamp::Timestamp;
 use std::borrow::Cow;
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The width of a terminal in columns.
 pub(crate) const WIDTH: usize = 80;
 
-/// Returns a number with what it counts, in the plural if it has to be.
+/// Returns a number and a noun, such as `1 stack` or `3 stacks`.
 pub fn several(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
@@ -23,7 +23,7 @@ pub fn escape(letter: char) -> String {
     format!("\\u{:04x}", u32::from(letter))
 }
 
-/// Returns a text of users as one line that shows all of its characters.
+/// Returns a text that a user has supplied as one line, with escapes for all control characters.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     let is_hidden = |letter: char| is_unprintable(letter) || letter.is_control();
     if !text.contains(is_hidden) {
@@ -37,7 +37,7 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().map(shown).collect())
 }
 
-/// Returns how a text is broken into lines: only at spaces, and not within a command, which could not be copied then.
+/// Returns options that break lines only at spaces, and never within a command, which could not be copied then.
 pub fn between_words(width: usize) -> textwrap::Options<'static> {
     textwrap::Options::new(width)
         .break_words(false)
@@ -108,7 +108,8 @@ pub(crate) fn clipped(text: &str, most: usize) -> String {
     }
     text.chars().take(most.saturating_sub(1)).chain(['…']).collect()
 }
-/// What the runners of GitHub and Azure Pipelines take for a command wherever it stands in a line of a log.
+
+/// The markers that the runners of GitHub and Azure Pipelines take for a command, wherever they stand in a line of a log.
 pub const COMMANDS_OF_RUNNERS: [&str; 2] = ["##[", "##vso["];
 
 /// Quotes a text for any POSIX shell. The result has only printable characters.
@@ -120,7 +121,7 @@ pub fn quoted(text: &str) -> String {
         return text.to_owned();
     }
 
-    // Some shells, such as dash, do not know `$'…'`, and would end the quotation in another place.
+    // An unprintable character is written with `printf`, because some shells, such as dash, do not know `$'…'`.
     let mut inner = String::new();
     for letter in text.chars() {
         if letter == '\'' {
@@ -134,11 +135,19 @@ pub fn quoted(text: &str) -> String {
     }
 
     // Empty quotes keep the runner of a pipeline from reading a command, and leave the value as it is.
-    let inner = COMMANDS_OF_RUNNERS
-        .iter()
-        .fold(inner, |text, marker| text.replace(marker, &marker.replace('[', "''[")));
-    let line = |line: &str| [if line.trim_start().starts_with("::") { "''" } else { "" }, line].concat();
-    format!("'{}'", inner.split_inclusive('\n').map(line).collect::<String>())
+    for marker in COMMANDS_OF_RUNNERS {
+        inner = inner.replace(marker, &marker.replace('[', "''["));
+    }
+    let mut quoted = String::from("'");
+    for line in inner.split_inclusive('\n') {
+        // GitHub also takes a line that begins with `::` for a command.
+        if line.trim_start().starts_with("::") {
+            quoted.push_str("''");
+        }
+        quoted.push_str(line);
+    }
+    quoted.push('\'');
+    quoted
 }
 
 /// Joins the first ten names with commas, and says how many more there are.

@@ -65,9 +65,9 @@ impl Secret {
         if let Some(GeneratedSecret { type_name, identifier, attribute }) = &self.minted {
             name = format!("{type_name} {identifier} {attribute}");
         }
-        for place in [&self.account, &self.region].into_iter().flatten() {
+        for scope in [&self.account, &self.region].into_iter().flatten() {
             name.push(' ');
-            name.push_str(place);
+            name.push_str(scope);
         }
         name
     }
@@ -411,8 +411,8 @@ impl Node {
         }
     }
 
-    /// Returns the stored form with `_` in the place of each unknown part. Whoever searches it for a name
-    /// thus takes an unknown part for a part of a longer name.
+    /// Returns the stored form with `_` instead of each unknown part. `_` may be part of a name, so a search for a whole name does not
+    /// match text that is next to an unknown part.
     pub fn with_underscores_for_unknowns(&self) -> Value {
         self.stored_with(&|_| "_".to_owned())
     }
@@ -478,7 +478,7 @@ impl Node {
 
     /// Reads [`Node::to_document`] back.
     pub fn from_document(document: &Value) -> Result<Self> {
-        let bad = || {
+        let unreadable = || {
             Error::new(Code::InvalidState, "cdkd cannot read a value that it stored during a deploy")
                 .hint("try again, and report it as a bug if it repeats")
         };
@@ -492,12 +492,12 @@ impl Node {
                     Some((key, Value::Array(pieces))) if key == "$text" => {
                         let mut text = Text::default();
                         for piece in pieces {
-                            text.push(piece_from_document(piece).ok_or_else(bad)?);
+                            text.push(piece_from_document(piece).ok_or_else(unreadable)?);
                         }
                         Node::Text(text)
                     }
                     Some((key, reason)) if key == "$unknown" => {
-                        Node::Unknown(reason_from_document(reason).ok_or_else(bad)?)
+                        Node::Unknown(reason_from_document(reason).ok_or_else(unreadable)?)
                     }
                     Some((key, _)) if key == "$noValue" => Node::NoValue,
                     Some((key, Value::Object(inner))) if key == "$map" => map_from_document(inner)?,
@@ -539,9 +539,9 @@ fn piece_to_document(piece: &Piece) -> Value {
                 out["minted"] =
                     json!({ "type": type_name, "identifier": identifier, "attribute": attribute });
             }
-            for (key, place) in [("account", &secret.account), ("region", &secret.region)] {
-                if let Some(place) = place {
-                    out[key] = json!(place);
+            for (key, scope) in [("account", &secret.account), ("region", &secret.region)] {
+                if let Some(scope) = scope {
+                    out[key] = json!(scope);
                 }
             }
             out
@@ -558,10 +558,10 @@ fn piece_from_document(value: &Value) -> Option<Piece> {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let minted = match &value["minted"] {
             Value::Null => None,
-            of => Some(GeneratedSecret {
-                type_name: text(&of["type"])?,
-                identifier: text(&of["identifier"])?,
-                attribute: text(&of["attribute"])?,
+            generated => Some(GeneratedSecret {
+                type_name: text(&generated["type"])?,
+                identifier: text(&generated["identifier"])?,
+                attribute: text(&generated["attribute"])?,
             }),
         };
         return Some(Piece::Secret(Secret {

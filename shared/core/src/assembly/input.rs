@@ -482,9 +482,13 @@ impl DriftInput {
     }
 }
 
-fn read_selection(form: &Form, stacks: Vec<String>, place: Option<&str>) -> Result<selection::Selection> {
+fn read_selection(
+    form: &Form,
+    stacks: Vec<String>,
+    region_name: Option<&str>,
+) -> Result<selection::Selection> {
     let stacks = stack_names(form, stacks, "a list of stack names")?;
-    Ok(selection::Selection { region: region(form, place)?, stacks })
+    Ok(selection::Selection { region: region(form, region_name)?, stacks })
 }
 
 fn stack_names(form: &Form, stacks: Vec<String>, expected: &str) -> Result<Vec<StackName>> {

@@ -1,7 +1,7 @@
-//! The inputs of the state machines, as a client writes and the functions read them. `docs/reference/executions.md` says what the
+//! The inputs of the state machines, which a client writes and the functions read. `docs/reference/executions.md` says what the
 //! fields mean, and [`crate::assembly::input`] checks their values.
 //!
-//! Defaults are left out, so that an earlier installation meets only the fields that were asked for.
+//! Fields with their default values are not serialized, so that an older installation does not get fields that it does not know.
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -29,29 +29,36 @@ pub(crate) fn is_plan_id(id: &str) -> bool {
 /// Reads an input, and returns it with the warnings about unknown fields. A field that is `null` counts as absent.
 ///
 /// # Errors
-/// Returns `InvalidInput`. The error names the field and the type that it should have. That of serde would quote the value,
-/// which may be a secret.
+/// Returns `InvalidInput`. The error names the field and the type that it should have. The error of serde is not used, because it
+/// would quote the value, which may be a secret.
 pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<String>)> {
     if !input.is_object() {
         return Err(Error::new(Code::InvalidInput, format!("{} is not a JSON object", form.name)));
     }
     let warnings = check_fields(input, form)?;
+
+    // The fields are copied one by one, and the copy is parsed after each, so that the first wrong field is known.
     let mut given = Value::Object(Map::new());
     let mut parsed = None;
-    // The fields are added one by one, so that the first wrong one is known.
     let fields = (form.fields)();
     for Field { path, expected } in &fields {
-        let (place, name) = super::split(path);
-        let object = if place.is_empty() { input } else { &input[place] };
+        let (parent, name) = super::split_path(path);
+        let object = if parent.is_empty() { input } else { &input[parent] };
         let Some((_, value)) = present(object).find(|(found, _)| *found == name) else { continue };
-        let has_fields = value.is_object() && fields.iter().any(|other| super::split(&other.path).0 == path);
-        let target = if place.is_empty() { &mut given } else { &mut given[place] };
+
+        // An object such as `options` begins empty, because its fields follow in later rounds.
+        let has_fields =
+            value.is_object() && fields.iter().any(|other| super::split_path(&other.path).0 == path);
+        let target = if parent.is_empty() { &mut given } else { &mut given[parent] };
         target[name] = if has_fields { Value::Object(Map::new()) } else { value.clone() };
         parsed = Some(T::deserialize(&given).map_err(|_| form.wrong_field(path, expected))?);
     }
-    let no_fields =
-        || T::deserialize(&given).map_err(|error| Error::new(Code::InternalError, error.to_string()));
-    Ok((parsed.map_or_else(no_fields, Ok)?, warnings))
+
+    let parsed = match parsed {
+        Some(parsed) => parsed,
+        None => T::deserialize(&given).map_err(|error| Error::new(Code::InternalError, error.to_string()))?,
+    };
+    Ok((parsed, warnings))
 }
 
 /// The input of `cdkd-deploy`. It has no `Debug`, because a parameter may be a secret.
@@ -99,7 +106,8 @@ pub struct StartDeploy {
     pub started_by: String,
 }
 
-/// The input of `cdkd-deploy` with the fields that [`StartDeploy`] cannot get, because programs list all of its fields.
+/// The whole input of `cdkd-deploy`. New fields are added here and not to [`StartDeploy`], because programs that use the client library
+/// build that struct with all of its fields, and would no longer compile.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches of the input")]

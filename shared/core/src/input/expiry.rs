@@ -1,4 +1,4 @@
-//! When a stack expires, as a deploy asks for it.
+//! The lifetime that a deploy gives its stacks with `expireIn`, such as `3d`. An expired stack is destroyed.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::text::parse_duration;
 use crate::timestamp::{Timestamp, in_millis};
 
-/// What a deploy says about the end of its stacks.
+/// How long the stacks of a deploy are to live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Expiry {
@@ -40,14 +40,20 @@ impl From<ExpiryRequest> for (Expiry, Timestamp) {
 impl Expiry {
     /// Reads the field `expireIn`.
     pub fn parse(text: &str) -> Result<Self> {
-        let span = parse_duration(text).filter(|lifetime| !lifetime.is_zero()).map(Self::After);
-        span.or((text == "never").then_some(Self::Never)).ok_or_else(|| {
-            forms::DEPLOY.wrong_field("expireIn", "a time such as `3d`, `12h` or `30m`, or `never`")
-        })
+        if text == "never" {
+            return Ok(Self::Never);
+        }
+        match parse_duration(text) {
+            Some(lifetime) if !lifetime.is_zero() => Ok(Self::After(lifetime)),
+            _ => {
+                Err(forms::DEPLOY.wrong_field("expireIn", "a time such as `3d`, `12h` or `30m`, or `never`"))
+            }
+        }
     }
 
-    /// Returns when a stack expires after a deploy at the time `now`. `before` is when it would have done so otherwise.
-    /// A stack that is not new cannot begin to expire, and its time is never shortened.
+    /// Returns when a stack expires after a deploy at the time `now`. `before` is the expiry that it has had so far.
+    ///
+    /// An existing stack without an expiry does not get one, and an expiry never moves to an earlier time.
     pub fn applied(self, before: Option<Timestamp>, is_new: bool, now: Timestamp) -> Option<Timestamp> {
         match self {
             Self::After(span) if is_new || before.is_some() => before.max(Some(now + span)),

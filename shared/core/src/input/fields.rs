@@ -1,4 +1,7 @@
-//! Reads the fields of an input and their types from its struct.
+//! Lists the fields of an input and their types, from the JSON schema that `schemars` derives for its struct.
+//!
+//! So a new field of the struct needs no further declaration. `pub dry_run: bool` in `Options` becomes the path `options.dryRun` with the
+//! type "true or false".
 
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -58,7 +61,15 @@ fn describe(schema: &Value) -> String {
 
 /// Returns the values of an enum, each in backticks.
 fn variants(schema: &Value) -> Vec<String> {
-    let listed = schema["enum"].as_array().into_iter().flatten().chain([&schema["const"]]);
-    let documented = schema["oneOf"].as_array().into_iter().flatten().flat_map(variants);
-    listed.filter_map(Value::as_str).map(|value| format!("`{value}`")).chain(documented).collect()
+    let mut names = Vec::new();
+    for value in schema["enum"].as_array().into_iter().flatten().chain([&schema["const"]]) {
+        if let Some(name) = value.as_str() {
+            names.push(format!("`{name}`"));
+        }
+    }
+    // If variants have doc comments, the schema lists them under `oneOf`.
+    for alternative in schema["oneOf"].as_array().into_iter().flatten() {
+        names.extend(variants(alternative));
+    }
+    names
 }

@@ -1,7 +1,13 @@
 //! Decides what becomes of unknown fields in an input that a person has written (requirement F5).
 //!
 //! If `dryrun` were ignored, a run would act for real. If every unknown field were refused, a pipeline could not pass
-//! its own data along. So a field that resembles a known one is refused, and any other gets a warning.
+//! its own data along. So each unknown field is treated by the first of these rules that applies:
+//!
+//! 1. It is refused if it resembles a known field, as `dryrun` does, or if it is a known field at the wrong level.
+//! 2. It is refused if it asks for a dry run of an action that has none and may change something.
+//! 3. It is ignored with a warning. Its value is searched by the same rules, so `{"extra": {"dryRun": true}}` is refused.
+//!
+//! The submodules have the types of the inputs. Start with `execution`.
 
 pub mod execution;
 pub mod expiry;
@@ -21,9 +27,9 @@ use crate::error::{Code, Error, Result};
 /// The field that every input may have. It names the person or job that has started a run.
 const STARTED_BY: &str = "startedBy";
 /// How many fields a warning or a refusal names.
-const NAMED: usize = 10;
+const MAX_NAMED_FIELDS: usize = 10;
 /// How many characters of a field's path are shown.
-const SHOWN: usize = 80;
+const MAX_SHOWN_CHARACTERS: usize = 80;
 
 /// The fields that an input may have.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +37,7 @@ pub struct Form {
     /// How messages call the input.
     pub name: &'static str,
     fields: fn() -> Vec<fields::Field>,
-    /// Whether nothing is ever changed, so that the wish for a dry run is fulfilled anyway.
+    /// Whether the action never changes anything, so that a request for a dry run can be ignored.
     only_reads: bool,
 }
 
@@ -39,18 +45,19 @@ pub struct Form {
 /// as absent. No message shows a value.
 ///
 /// # Errors
-/// Returns `InvalidInput` for a field that is a known one but for case, separators, a small typo or its place, and for
+/// Returns `InvalidInput` for a field that differs from a known one only by case, separators, a small typo or its level, and for
 /// one that asks for a dry run where there is none.
 pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
     let paths = &[form.fields(), vec![STARTED_BY.to_owned()]].concat();
     let mut check = Check { input, form, paths, ignored: Vec::new(), refused: Vec::new() };
-    check.known_object("", input);
-    check.refused.truncate(NAMED);
+    check.check_known_object("", input);
+    check.refused.truncate(MAX_NAMED_FIELDS);
     Error::all(check.refused)?;
-    let named = check.ignored.iter().take(NAMED);
+
+    let named = check.ignored.iter().take(MAX_NAMED_FIELDS);
     let mut warnings: Vec<String> =
         named.map(|path| format!("{}, which is ignored", form.unknown(path))).collect();
-    if check.ignored.len() > NAMED {
+    if check.ignored.len() > MAX_NAMED_FIELDS {
         warnings.push(format!(
             "{} has {} unknown fields in all, which are ignored",
             form.name,
@@ -65,8 +72,8 @@ pub fn with_warnings(mut response: Value, warnings: &[String]) -> Value {
     if !warnings.is_empty()
         && let Some(fields) = response.as_object_mut()
     {
-        let own = fields.get("warnings").and_then(Value::as_array).cloned().unwrap_or_default();
-        let all = warnings.iter().map(|warning| Value::from(warning.as_str())).chain(own);
+        let existing = fields.get("warnings").and_then(Value::as_array).cloned().unwrap_or_default();
+        let all = warnings.iter().map(|warning| Value::from(warning.as_str())).chain(existing);
         fields.insert("warnings".to_owned(), all.collect());
     }
     response
@@ -86,7 +93,8 @@ impl Form {
     }
 
     fn unknown(&self, path: &str) -> String {
-        let shown: String = path.chars().filter(|letter| !letter.is_control()).take(SHOWN).collect();
+        let shown: String =
+            path.chars().filter(|letter| !letter.is_control()).take(MAX_SHOWN_CHARACTERS).collect();
         format!("{} has the unknown field `{shown}`", self.name)
     }
 }
@@ -101,64 +109,71 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    /// Returns the path of the known field that a name resembles most, wherever it belongs.
-    fn meant(&self, name: &str) -> Option<&'a str> {
-        let alike = self.paths.iter().filter_map(|path| Some((typos(name, split(path).1)?, path.as_str())));
-        // `startedAt` and `startedOn` are words of their own.
-        let alike = alike.filter(|(typos, path)| *path != STARTED_BY || *typos < 2);
-        alike.min().map(|(_, path)| path)
+    /// Returns the path of the known field that a name resembles most, at any level of the input.
+    fn most_similar_field(&self, name: &str) -> Option<&'a str> {
+        let mut candidates = Vec::new();
+        for path in self.paths {
+            let (_, known_name) = split_path(path);
+            let Some(typos) = typos(name, known_name) else { continue };
+            // `startedAt` and `startedOn` are not misspellings of `startedBy`.
+            if path != STARTED_BY || typos < 2 {
+                candidates.push((typos, path.as_str()));
+            }
+        }
+        candidates.into_iter().min().map(|(_, path)| path)
     }
 
     /// Checks an object whose fields the form lists.
-    fn known_object(&mut self, place: &str, object: &Value) {
+    fn check_known_object(&mut self, parent: &str, object: &Value) {
         for (name, value) in present(object) {
-            let path = if place.is_empty() { name.clone() } else { format!("{place}.{name}") };
-            if !self.paths.iter().any(|known| split(known) == (place, name.as_str())) {
-                self.unknown_field(&path, name, value, self.meant(name));
+            let path = if parent.is_empty() { name.clone() } else { format!("{parent}.{name}") };
+            if !self.paths.iter().any(|known| split_path(known) == (parent, name.as_str())) {
+                self.check_unknown_field(&path, name, value, self.most_similar_field(name));
                 self.ignored.push(path);
-            } else if self.paths.iter().any(|known| split(known).0 == path) {
-                self.known_object(&path, value);
+            } else if self.paths.iter().any(|known| split_path(known).0 == path) {
+                self.check_known_object(&path, value);
             }
         }
     }
 
-    fn unknown_field(&mut self, path: &str, name: &str, value: &Value, meant: Option<&str>) {
+    /// Applies the three rules to an unknown field. `meant` is the known field that it resembles, if any.
+    fn check_unknown_field(&mut self, path: &str, name: &str, value: &Value, meant: Option<&str>) {
         let wants_dry_run = typos(name, "dryRun").is_some() && *value != false;
         let refusal = |why: &str| Error::new(Code::InvalidInput, format!("{}{why}", self.form.unknown(path)));
         if let Some(meant) = meant {
             let is_nested = path.contains('.') && !meant.contains('.');
-            let place = if is_nested { " It belongs at the top of the input" } else { "" };
-            self.refused.push(refusal("").hint(format!("did you mean `{meant}`?{place}")));
-        } else if wants_dry_run && !self.form.only_reads && self.meant("dryRun").is_none() {
+            let level = if is_nested { " It belongs at the top of the input" } else { "" };
+            self.refused.push(refusal("").hint(format!("did you mean `{meant}`?{level}")));
+        } else if wants_dry_run && !self.form.only_reads && self.most_similar_field("dryRun").is_none() {
             self.refused.push(
                 refusal(": this action has no dry run, so nothing was done")
                     .hint("leave the field out to make real changes"),
             );
         } else {
-            self.search(path, value);
+            self.search_unknown_value(path, value);
         }
     }
 
-    /// Looks for known fields that have strayed into the value of an unknown one.
-    fn search(&mut self, place: &str, unknown: &Value) {
+    /// Looks for known fields that were put into the value of an unknown field by mistake.
+    fn search_unknown_value(&mut self, parent: &str, unknown: &Value) {
         for (position, item) in unknown.as_array().into_iter().flatten().enumerate() {
-            self.search(&format!("{place}.{position}"), item);
+            self.search_unknown_value(&format!("{parent}.{position}"), item);
         }
         for (name, value) in present(unknown) {
-            // The caller's own data may repeat what the input says in the right place, and may say who started it.
-            let is_lost = |meant: &&str| {
+            // The caller's own data may have a `startedBy`, and may repeat a value that the input also has in the right field.
+            let is_misplaced = |meant: &&str| {
                 *meant != STARTED_BY
                     && meant.split('.').fold(self.input, |object, name| &object[name]) != value
             };
-            let meant = self.meant(name).filter(is_lost);
-            self.unknown_field(&format!("{place}.{name}"), name, value, meant);
+            let meant = self.most_similar_field(name).filter(is_misplaced);
+            self.check_unknown_field(&format!("{parent}.{name}"), name, value, meant);
         }
     }
 }
 
-/// Counts the typos in a name. A dot in it may separate words, or follow a place.
+/// Counts the typos in a name. A dot may separate words, as in `dry.run`, or follow a parent, as in `options.dryRun`.
 fn typos(name: &str, known: &str) -> Option<usize> {
-    spelling::typos(name, known).or_else(|| spelling::typos(split(name).1, known))
+    spelling::typos(name, known).or_else(|| spelling::typos(split_path(name).1, known))
 }
 
 /// Returns the fields of an object that are not `null`.
@@ -166,8 +181,8 @@ fn present(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null())
 }
 
-/// Divides a path into the place of a field and its name.
-fn split(path: &str) -> (&str, &str) {
+/// Splits `options.dryRun` into the path of the parent and the name. The parent of a field at the top is empty.
+fn split_path(path: &str) -> (&str, &str) {
     path.rsplit_once('.').unwrap_or(("", path))
 }
 

@@ -1,4 +1,7 @@
-//! The moves that the input of a deploy asks for.
+//! The field `moveResources` of a deploy, which gives resources another logical id or stack without replacing them.
+//!
+//! It may be `"auto"`, or an object with `auto`, with `resources` such as `{"Old.Queue": "New.Queue"}`, or with the `environments` of a
+//! mapping file of `cdk refactor`. All forms are read into one [`MoveResources`].
 
 use std::collections::BTreeMap;
 
@@ -26,10 +29,11 @@ pub struct Environment {
     pub account: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub region: Option<String>,
-    /// The new places by the old ones, each as `Stack.LogicalId` or as a construct path.
+    /// Maps the old location of each resource to its new one. Both are `Stack.LogicalId` or a construct path.
     pub resources: BTreeMap<String, String>,
 }
 
+/// The forms in which an input may have the field.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Written {
@@ -56,8 +60,9 @@ impl From<Written> for MoveResources {
         match written {
             Written::Word(Word::Auto) => Self { auto: true, ..Self::default() },
             Written::Fields(Fields { auto, resources, mut environments }) => {
-                environments
-                    .extend(resources.map(|resources| Environment { resources, ..Environment::default() }));
+                if let Some(resources) = resources {
+                    environments.push(Environment { resources, ..Environment::default() });
+                }
                 Self { auto, environments }
             }
         }

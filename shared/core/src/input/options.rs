@@ -73,16 +73,16 @@ impl Default for Options {
     }
 }
 
-/// The options of a deploy by plan. Each part has the defaults of the other.
+/// The options, divided for a deploy of a saved plan. In each part, the options of the other part have their defaults.
 pub struct OptionParts {
-    /// What decides the changes. A saved plan keeps it.
+    /// The options that decide which changes are made. A saved plan keeps them.
     pub planning: Options,
-    /// What decides only how a plan is carried out.
+    /// The options that decide only how a plan is carried out.
     pub execution: Options,
 }
 
 impl Options {
-    /// Divides the options. Every field is named, so that a new one does not compile until it has its part.
+    /// Divides the options. Every field is named here, so that a new one does not compile until it is assigned to a part.
     pub fn split(&self) -> OptionParts {
         let Self {
             dry_run: _,
@@ -129,11 +129,11 @@ impl Options {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OnExportChange {
-    /// It names these stacks, if the resource behind the old value stays.
+    /// The deploy names those stacks in a warning, if the resource behind the old value stays.
     #[default]
     Warn,
     Refuse,
-    /// It deploys them again ([`crate::run::stack::references::followers`]).
+    /// The deploy also deploys those stacks again ([`crate::run::stack::references::followers`]).
     Follow,
 }
 
@@ -173,7 +173,7 @@ pub enum OnDataLoss {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Wait {
-    /// Every resource does its work. AWS may still spread some that work earlier.
+    /// Every resource can be used, although AWS may still be finishing some of them.
     #[default]
     Usable,
     /// AWS has finished every resource.

@@ -1,4 +1,7 @@
-//! Outputs of other accounts that get new values before a deploy begins. Its plan treats them as not known yet (requirement G12).
+//! The outputs of other accounts that will get new values before a deploy begins (requirement G12).
+//!
+//! A deploy to several accounts plans all of them first. The plan of a consumer must treat such outputs as unknown, because the records
+//! of their producers still have the old values.
 
 use std::collections::BTreeSet;
 

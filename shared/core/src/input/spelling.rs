@@ -12,14 +12,17 @@ pub(crate) fn typos(written: &str, known: &str) -> Option<usize> {
     if written.chars().count() > known.len() + 1 {
         return None;
     }
-    // Another first letter often makes another word: `mail` is not `fail`, and `callback` is not `rollback`.
+
+    // The longer a name is, the more typos are allowed. Another first letter often makes another word: `mail` is not `fail`, and
+    // `callback` is not `rollback`.
     let begins_alike = written.chars().next() == known.chars().next();
     let allowed = match known.len() {
         0..=4 => usize::from(begins_alike || written.chars().all(|letter| known.contains(letter))),
         5..=7 => 1,
         _ => 1 + usize::from(begins_alike),
     };
-    Some(strsim::osa_distance(&written, &known)).filter(|typos| *typos <= allowed)
+    let typos = strsim::osa_distance(&written, &known);
+    (typos <= allowed).then_some(typos)
 }
 
 fn letters(name: &str) -> String {

@@ -38,7 +38,7 @@ fn f5_a_field_that_resembles_a_known_one_is_refused() {
 #[test]
 fn f5_no_slip_in_any_field_of_any_input_is_ignored() {
     for form in ALL {
-        for (place, name) in form.fields().iter().map(String::as_str).chain([STARTED_BY]).map(split) {
+        for (place, name) in form.fields().iter().map(String::as_str).chain([STARTED_BY]).map(split_path) {
             let check = |name: &str| {
                 let field = json!({ name: true });
                 check_fields(&if place.is_empty() { field } else { json!({ place: field }) }, &form)

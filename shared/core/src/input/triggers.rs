@@ -42,7 +42,7 @@ impl RollbackTriggers {
         (!self.alarm_arns.is_empty()).then_some(self)
     }
 
-    /// Returns what a run watches whose stacks have these triggers: all alarms, for the longest time.
+    /// Combines the triggers of several stacks into those of their run: all alarms, for the longest time.
     pub fn together(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         let mut together = Self::default();
         for triggers in all {

@@ -12,15 +12,24 @@ pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> 
     let nothing = Map::new();
     let before = before.as_object().unwrap_or(&nothing);
     let desired = desired.as_object().unwrap_or(&nothing);
-    let differs = desired.iter().filter(|(key, value)| {
-        !before.get(*key).is_some_and(|known| properties.member(key).is_same(known, value))
-    });
-    let goes = before.keys().filter(|key| !desired.contains_key(*key));
-    differs.map(|(key, _)| key).chain(goes).cloned().collect()
+
+    let mut names = Vec::new();
+    for (name, value) in desired {
+        let is_unchanged = before.get(name).is_some_and(|old| properties.member(name).is_same(old, value));
+        if !is_unchanged {
+            names.push(name.clone());
+        }
+    }
+    for name in before.keys() {
+        if !desired.contains_key(name) {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
-/// Whether a write-only property does harm if it is sent again, because AWS cannot tell that it is the same. A database would be
-/// replaced by one from its old snapshot.
+/// Whether an update does harm if it sends a property again, because AWS cannot tell that the value is the same. For example, a
+/// database would be replaced by one from its old snapshot.
 pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
     let path = PropertyPath::new([name]);
     let facts = facts(&schema.type_name);

@@ -1,5 +1,8 @@
 //! This module splits resources whose type Cloud Control does not serve into parts of types that it does
 //! serve (`docs/contributing/decisions/single-resource-stacks.md`).
+//!
+//! For example, an `AWS::IAM::Policy` with two `Roles` becomes two parts of the type `AWS::IAM::RolePolicy`. Each role is the *target*
+//! of one part.
 
 use serde_json::{Map, Value};
 
@@ -58,11 +61,13 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
             if parts.iter().any(|part| part.key == key) {
                 continue;
             }
-            let shared = expansion
-                .shared
-                .iter()
-                .filter_map(|name| Some(((*name).to_owned(), properties.get(*name)?.clone())));
-            let mut desired: Map<String, Value> = shared.collect();
+
+            let mut desired = Map::new();
+            for &name in expansion.shared {
+                if let Some(value) = properties.get(name) {
+                    desired.insert(name.to_owned(), value.clone());
+                }
+            }
             desired.insert(property.to_owned(), target.clone());
             let desired = Value::Object(desired);
             let identifier = lookup(type_name).and_then(|schema| identifier(&schema, &desired));

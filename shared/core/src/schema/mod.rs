@@ -159,10 +159,10 @@ pub fn mask_secrets(name: &str, value: &mut Value) {
     mask(name, false, value);
 }
 
-/// `is_inside` says whether the value is in one whose name has a word for secrets.
+/// `is_inside` says whether an enclosing value has a name that suggests a secret.
 fn mask(name: &str, is_inside: bool, value: &mut Value) {
     let lower = name.to_lowercase();
-    // What only names a secret is none.
+    // A field such as `SecretArn` only refers to a secret.
     let is_reference = ["arn", "id", "name"].iter().any(|end| lower.trim_end_matches('s').ends_with(end));
     let may_be_secret = !is_reference && (is_inside || has_secret_word(&lower));
     match value {
@@ -179,7 +179,10 @@ impl TypeSchema {
     /// Returns how a resource with these properties takes tags, if it does.
     pub(crate) fn tagging_with(&self, properties: &Value) -> Option<&Tagging> {
         let excluding = crate::resource_types::facts(&self.type_name).request.no_tags_with;
-        self.tagging.as_ref().filter(|_| excluding.iter().all(|name| properties.get(name).is_none()))
+        if excluding.iter().any(|name| properties.get(name).is_some()) {
+            return None;
+        }
+        self.tagging.as_ref()
     }
 
     /// Splits an identifier into its parts. The last one may have the separator, as the name of an alarm may.

@@ -60,8 +60,8 @@ pub(crate) fn physical_name(
     properties: &Value,
 ) -> Option<(String, String)> {
     let naming = schema.name.as_ref()?;
-    let given = |property: &str| properties.get(property).is_some_and(|value| !value.is_null());
-    if given(&naming.property) || naming.unless.iter().any(|property| given(property)) {
+    let is_set = |property: &str| properties.get(property).is_some_and(|value| !value.is_null());
+    if is_set(&naming.property) || naming.unless.iter().any(|property| is_set(property)) {
         return None;
     }
     Some((naming.property.clone(), naming.compose(seed, properties)?))
@@ -84,7 +84,7 @@ impl NameRule {
         }
 
         let mut stack = self.with_allowed_characters(seed.stack.as_str());
-        if self.reserved.iter().any(|taken| stack.to_ascii_lowercase().starts_with(taken)) {
+        if self.reserved.iter().any(|prefix| stack.to_ascii_lowercase().starts_with(prefix)) {
             stack = format!("cdkd{separator}{stack}");
         }
         let logical_id = self.with_allowed_characters(seed.logical_id.as_str());
@@ -121,7 +121,7 @@ impl NameRule {
     /// some of these types.
     pub(super) fn from_schema(type_name: &str, schema: &Value) -> Option<Self> {
         let resource = type_name.rsplit("::").next()?.to_ascii_lowercase();
-        let top = |key: &str| -> Vec<String> {
+        let top_level_properties = |key: &str| -> Vec<String> {
             read_strings(schema.get(key))
                 .iter()
                 .filter_map(|pointer| pointer.strip_prefix("/properties/"))
@@ -129,12 +129,17 @@ impl NameRule {
                 .map(str::to_owned)
                 .collect()
         };
-        let fixed = [top("createOnlyProperties"), top("primaryIdentifier")].concat();
-        let not_ours = [top("readOnlyProperties"), read_strings(schema.get("required"))].concat();
-        let choices: String = ["oneOf", "anyOf", "allOf", "requiredXor", "requiredOr", "dependentExcluded"]
-            .iter()
-            .filter_map(|key| Some(schema.get(key)?.to_string()))
-            .collect();
+        // The name is among the properties that cannot be changed. cdkd sets none that AWS or the template has to set, and none that a
+        // rule of the schema mentions, because setting it might break that rule.
+        let fixed = [top_level_properties("createOnlyProperties"), top_level_properties("primaryIdentifier")]
+            .concat();
+        let set_by_others =
+            [top_level_properties("readOnlyProperties"), read_strings(schema.get("required"))].concat();
+        let combination_rules: String =
+            ["oneOf", "anyOf", "allOf", "requiredXor", "requiredOr", "dependentExcluded"]
+                .iter()
+                .filter_map(|key| Some(schema.get(key)?.to_string()))
+                .collect();
 
         // `QueueName` is preferred to `Name`, and `Name` to the name of a part (`FilterName` of a metric
         // filter).
@@ -148,13 +153,17 @@ impl NameRule {
                 _ => None,
             }
         };
+
         let mut candidates: Vec<(usize, &String)> = fixed
             .iter()
-            .filter(|property| !not_ours.contains(property) && !choices.contains(&format!("\"{property}\"")))
+            .filter(|property| {
+                !set_by_others.contains(property) && !combination_rules.contains(&format!("\"{property}\""))
+            })
             .filter_map(|property| Some((rank(property)?, property)))
             .collect();
         candidates.sort();
         let (_, property) = candidates.first()?;
+
         let node = resolve(schema, schema.get("properties")?.get(property)?)?;
         if node.get("type")?.as_str()? != "string" || node.get("enum").is_some() {
             return None;
@@ -194,6 +203,7 @@ fn hash(seed: &NameSeed<'_>) -> String {
     const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let NameSeed { account, region, stack, salt, logical_id, generation } = seed;
     let digest = Sha256::digest(format!("{account}\n{region}\n{stack}\n{salt}\n{logical_id}\n{generation}"));
+    // Each digit takes five bits, from the highest down.
     let bits = digest.iter().take(8).fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte));
     (0..HASH_LENGTH).map(|i| char::from(DIGITS[((bits >> (59 - 5 * i)) & 31) as usize])).collect()
 }
@@ -239,24 +249,28 @@ impl Pattern {
         let mut classes: Vec<(CharacterSet, Option<usize>)> = Vec::new();
         while !rest.is_empty() {
             let (set, after) = parse_class(rest)?;
-            let (most, after) = parse_quantifier(after)?;
-            classes.push((set, most));
+            let (max_repetitions, after) = parse_quantifier(after)?;
+            classes.push((set, max_repetitions));
             rest = after;
         }
         // The names that cdkd creates start with a letter, end with a letter or digit, and may contain all of
         // these characters in between.
-        let inner = |wanted: &str| {
-            classes.iter().filter(|(_, most)| *most != Some(1)).all(|(set, _)| set.contains_all(wanted))
+        let allowed_inside = |wanted: &str| {
+            classes
+                .iter()
+                .filter(|(_, max_repetitions)| *max_repetitions != Some(1))
+                .all(|(set, _)| set.contains_all(wanted))
         };
-        let everywhere = |wanted: &str| classes.iter().all(|(set, _)| set.contains_all(wanted));
-        let digits = classes.iter().skip(1).all(|(set, _)| set.contains_all(DIGITS)) && inner(DIGITS);
-        if classes.is_empty() || !digits || !everywhere(LOWER) {
+        let allowed_everywhere = |wanted: &str| classes.iter().all(|(set, _)| set.contains_all(wanted));
+        let digits =
+            classes.iter().skip(1).all(|(set, _)| set.contains_all(DIGITS)) && allowed_inside(DIGITS);
+        if classes.is_empty() || !digits || !allowed_everywhere(LOWER) {
             return None;
         }
         Some(Self {
-            max_length: classes.iter().map(|(_, most)| *most).sum(),
-            lower_case: !everywhere(UPPER),
-            separator: ['-', '_'].into_iter().find(|c| inner(&c.to_string())),
+            max_length: classes.iter().map(|(_, max_repetitions)| *max_repetitions).sum(),
+            lower_case: !allowed_everywhere(UPPER),
+            separator: ['-', '_'].into_iter().find(|c| allowed_inside(&c.to_string())),
         })
     }
 }
@@ -268,6 +282,7 @@ fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
     }
     let mut chars = text.strip_prefix('[')?.chars().peekable();
     let mut set = 0_u128;
+    // The previous character, if it can begin a range such as `a-z`.
     let mut last = None::<char>;
     let mut first = true;
     loop {
@@ -306,12 +321,12 @@ fn parse_quantifier(text: &str) -> Option<(Option<usize>, &str)> {
     }
     let Some(rest) = text.strip_prefix('{') else { return Some((Some(1), text)) };
     let (body, rest) = rest.split_once('}')?;
-    let most = match body.split_once(',') {
+    let max_repetitions = match body.split_once(',') {
         Some((_, "")) => None,
-        Some((_, most)) => Some(most.parse().ok()?),
+        Some((_, max_repetitions)) => Some(max_repetitions.parse().ok()?),
         None => Some(body.parse().ok()?),
     };
-    Some((most, rest))
+    Some((max_repetitions, rest))
 }
 
 /// Applies the facts about a type to the rule for its name.

@@ -124,8 +124,8 @@ fn differs(path: &[String], value_type: ValueType<'_>, old: Option<&Value>, new:
             (old, new) => old.is_some() != new.is_some(),
         };
     };
-    let Some(any) = old.or(new) else { return false };
-    match any {
+    let Some(present) = old.or(new) else { return false };
+    match present {
         Value::Array(_) => {
             let rest = if segment == "*" { rest } else { path };
             let items = |value: Option<&Value>| value.and_then(Value::as_array).map_or(0, Vec::len);
@@ -159,11 +159,15 @@ fn remove(path: &[String], value: &mut Value) -> bool {
     match value {
         Value::Object(map) if segment == "*" => {
             if rest.is_empty() {
-                let any = !map.is_empty();
+                let had_entries = !map.is_empty();
                 map.clear();
-                return any;
+                return had_entries;
             }
-            map.values_mut().fold(false, |any, value| remove(rest, value) | any)
+            let mut has_removed = false;
+            for value in map.values_mut() {
+                has_removed |= remove(rest, value);
+            }
+            has_removed
         }
         Value::Object(map) if rest.is_empty() => map.shift_remove(segment).is_some(),
         Value::Object(map) => {
@@ -177,11 +181,15 @@ fn remove(path: &[String], value: &mut Value) -> bool {
         Value::Array(items) => {
             let rest = if segment == "*" { rest } else { path };
             if rest.is_empty() {
-                let any = !items.is_empty();
+                let had_items = !items.is_empty();
                 items.clear();
-                return any;
+                return had_items;
             }
-            items.iter_mut().fold(false, |any, item| remove(rest, item) | any)
+            let mut has_removed = false;
+            for item in items {
+                has_removed |= remove(rest, item);
+            }
+            has_removed
         }
         _ => false,
     }

@@ -1,4 +1,4 @@
-//! Compares the names of properties with those in the schemas.
+//! Finds unknown and missing properties of a resource by comparing its property names with those in the schema of its type.
 //!
 //! `properties.txt` has a line for each type: its name, and its objects, separated by `;`. The first object has the properties of
 //! the resource. The members of an object are separated by commas. `!` after a name says that the member is required, and `:`
@@ -26,7 +26,7 @@ pub(crate) enum Mistake {
         path: String,
         /// The most similar property that is not set.
         meant: Option<&'static str>,
-        /// Whether that differs only by its case or by a letter or two, so that this is hardly a new property.
+        /// Whether `meant` differs only by its case or by a letter or two, so that the unknown name is hardly a new property.
         is_typo: bool,
     },
 }
@@ -71,15 +71,18 @@ fn objects_of_type(type_name: &str) -> Vec<&'static str> {
     line.into_iter().flat_map(|line| line.split(';')).collect()
 }
 
-fn compare(objects: &[&'static str], position: usize, value: &Value, place: &str, found: &mut Vec<Mistake>) {
+/// Compares a value with the object at `position`, and adds the mistakes to `found`. `prefix` is the path of the value with a dot at its
+/// end, or empty for the properties themselves.
+fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &str, found: &mut Vec<Mistake>) {
     for item in value.as_array().into_iter().flatten() {
-        compare(objects, position, item, place, found);
+        compare(objects, position, item, prefix, found);
     }
     let (Some(given), Some(object)) = (value.as_object(), objects.get(position)) else { return };
+
     let members: Vec<Member> = object.split(',').map(member).collect();
     let mut unset: Vec<&Member> = members.iter().filter(|member| !given.contains_key(member.name)).collect();
     for (name, value) in given {
-        let path = format!("{place}{name}");
+        let path = format!("{prefix}{name}");
         match members.iter().find(|member| member.name == name || member.name == "*") {
             Some(Member { object: Some(inner), .. }) => {
                 compare(objects, *inner, value, &format!("{path}."), found);
@@ -99,12 +102,15 @@ fn compare(objects: &[&'static str], position: usize, value: &Value, place: &str
         }
     }
     let missing = unset.into_iter().filter(|member| member.is_required);
-    found.extend(missing.map(|member| Mistake::Missing { path: format!("{place}{}", member.name) }));
+    found.extend(missing.map(|member| Mistake::Missing { path: format!("{prefix}{}", member.name) }));
 }
 
+/// Parses a member such as `Rules!:3`.
 fn member(text: &'static str) -> Member {
-    let (name, object) =
-        text.split_once(':').map_or((text, None), |(name, object)| (name, object.parse().ok()));
+    let (name, object) = match text.split_once(':') {
+        Some((name, position)) => (name, position.parse().ok()),
+        None => (text, None),
+    };
     Member { name: name.trim_end_matches('!'), is_required: name.ends_with('!'), object }
 }
 

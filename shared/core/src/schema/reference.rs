@@ -13,19 +13,20 @@ use crate::resource_types::{self, facts};
 /// Returns the identifier of a resource for Cloud Control: the values of the primary identifier, joined by
 /// `|`. Returns `None` if one of them is missing or not a scalar.
 pub fn identifier(schema: &TypeSchema, model: &Value) -> Option<String> {
-    let or_empty = |part: String| {
+    if schema.primary_identifier.is_empty() {
+        return None;
+    }
+
+    let mut parts = Vec::new();
+    for path in &schema.primary_identifier {
+        let part = scalar(path.first(model)?)?;
         if part.is_empty() {
-            facts(&schema.type_name).identifier.empty_identifier_part.to_owned()
+            parts.push(facts(&schema.type_name).identifier.empty_identifier_part.to_owned());
         } else {
-            part
+            parts.push(part);
         }
-    };
-    let parts: Option<Vec<String>> = schema
-        .primary_identifier
-        .iter()
-        .map(|path| path.first(model).and_then(scalar).map(or_empty))
-        .collect();
-    parts.filter(|parts| !parts.is_empty()).map(|parts| parts.join("|"))
+    }
+    Some(parts.join("|"))
 }
 
 /// Returns what `Ref` gives for a resource that was created through Cloud Control. For most types this is the
@@ -38,11 +39,13 @@ pub fn reference(type_name: &str, identifier: &str, model: &Value) -> String {
     if let Some(reference_of) = facts(type_name).attributes.reference_of_identifier {
         return reference_of(identifier).unwrap_or_else(|| identifier.to_owned());
     }
-    let other =
-        facts(type_name).attributes.reference_without.filter(|(missing, _)| model.get(missing).is_none());
-    let Some(property) = other.map(|(_, property)| property).or_else(|| referred_property(type_name)) else {
-        return identifier.to_owned();
+
+    // For some types, `Ref` returns another property if the resource lacks a certain one.
+    let property = match facts(type_name).attributes.reference_without {
+        Some((missing, fallback)) if model.get(missing).is_none() => Some(fallback),
+        _ => referred_property(type_name),
     };
+    let Some(property) = property else { return identifier.to_owned() };
     identifier_part(type_name, identifier, property)
         .or_else(|| attribute(type_name, model, property).and_then(scalar))
         .unwrap_or_else(|| identifier.to_owned())
@@ -68,7 +71,13 @@ pub fn identifier_of_reference(
 }
 
 /// Returns the identifier of a resource whose physical id is what `Ref` returns. Returns `None` if that and the model together lack
-/// a part of the identifier.
+/// a part of the identifier. The first of these ways that works is taken:
+///
+/// 1. The physical id is the compound identifier itself.
+/// 2. The facts of the type compute the identifier from the model.
+/// 3. The model has all parts of the identifier.
+/// 4. The physical id is the one part that the model lacks.
+/// 5. The physical id has as many parts as the identifier.
 pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Value) -> Option<String> {
     let type_name = schema.type_name.as_str();
     if is_compound_identifier(schema, reference, model) {
@@ -92,13 +101,16 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
     {
         return Some(whole);
     }
-    // A template has all parts but the one that AWS generates.
+
+    // A template has all parts but the one that AWS generates, so the physical id is that part.
     let names = &schema.primary_identifier;
-    let own: Vec<_> = names.iter().filter(|name| names.len() == 1 || schema.is_read_only(name)).collect();
-    let only = if let [only] = own[..] { Some(only.top()) } else { None };
+    let generated: Vec<_> =
+        names.iter().filter(|name| names.len() == 1 || schema.is_read_only(name)).collect();
+    let only = if let [only] = generated[..] { Some(only.top()) } else { None };
     if let (Some(property), Some(model)) = (schema.reference.as_deref().or(only), model.as_object_mut()) {
         model.insert(property.to_owned(), reference.into());
     }
+
     // The model of a plan does not have all values yet.
     let is_whole = || schema.primary_identifier.len() == schema.split_identifier(reference).count();
     identifier(schema, &model).or_else(|| is_whole().then(|| reference.to_owned()))
@@ -135,15 +147,16 @@ pub(crate) fn identifier_after_update(type_name: &str, identifier: String, prope
     if required.iter().any(|name| properties.get(name).is_none()) {
         return identifier;
     }
+
     // Only the last part can have the separator.
-    let parts = names.iter().zip(identifier.splitn(names.len(), '|')).map(|(name, part)| {
+    let mut parts = Vec::new();
+    for (name, part) in names.iter().zip(identifier.splitn(names.len(), '|')) {
         if changing.contains(&name.top()) {
-            scalar(&properties[name.top()]).unwrap_or_default()
+            parts.push(scalar(&properties[name.top()]).unwrap_or_default());
         } else {
-            part.to_owned()
+            parts.push(part.to_owned());
         }
-    });
-    let parts: Vec<String> = parts.collect();
+    }
     if parts.len() == names.len() { parts.join("|") } else { identifier }
 }
 
@@ -154,7 +167,10 @@ fn identifier_part(type_name: &str, identifier: &str, property: &str) -> Option<
     let names = &schema.primary_identifier;
     let parts: Vec<&str> = identifier.split('|').collect();
     let position = names.iter().position(|name| name.to_string() == property)?;
-    (parts.len() == names.len()).then(|| parts.get(position).map(|part| (*part).to_owned()))?
+    if parts.len() != names.len() {
+        return None;
+    }
+    parts.get(position).map(|part| (*part).to_owned())
 }
 
 /// Returns the value of `Fn::GetAtt` from the properties and attributes of a resource. A dot in the name

@@ -1,4 +1,7 @@
-//! Properties that keep their value if a patch only removes them, because the handler then leaves them out of its request.
+//! Says how to reset the properties that keep their old value if a patch only removes them.
+//!
+//! The handler of Cloud Control leaves such a property out of its request, so AWS changes nothing. An update therefore sets the default
+//! explicitly. `resets.txt` lists these properties with their defaults.
 
 use serde_json::Value;
 
@@ -26,6 +29,7 @@ fn lines() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
 /// Returns how a property is reset, or `None` if it is enough to remove it. `desired` are the properties that stay.
 pub fn reset(type_name: &str, property: &str, desired: &Value) -> Option<Reset> {
     let (.., rest) = lines().find(|line| (line.0, line.1) == (type_name, property))?;
+    // A line such as `… unless A B` does not apply if the resource still has one of those properties.
     let (value, others) = rest.split_once(" unless ").unwrap_or((rest, ""));
     if others.split(' ').any(|other| desired.get(other).is_some()) {
         return None;

@@ -1,7 +1,8 @@
 //! Identifiers that end with a credential, such as that of an API key of `AppSync`.
 //!
-//! cdkd keeps a digest in the place of the credential. Whoever needs the real identifier lists the resources of the parent,
-//! and takes the one with this digest. AWS generates such credentials at random, so nobody can guess one from its digest.
+//! cdkd stores a digest instead of the credential, so `api|da2-secret` becomes `api|sha256-…`. Such an identifier is *concealed*. Whoever
+//! needs the real identifier lists the resources of the parent, and takes the one with this digest. AWS generates such credentials at
+//! random, so nobody can guess one from its digest.
 
 use serde_json::Value;
 
@@ -9,7 +10,7 @@ use crate::digest::Digest;
 use crate::resource_types::facts;
 
 /// How the digest of a credential begins.
-const DIGEST: &str = "sha256-";
+const DIGEST_PREFIX: &str = "sha256-";
 
 /// An identifier of the form `parent|credential`, or a physical id of the form `…/parent/kind/credential`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,14 +25,14 @@ impl<'a> SecretIdentifier<'a> {
     /// Returns `None` unless the identifiers of this type have a credential.
     pub fn parse(type_name: &str, id: &'a str) -> Option<Self> {
         let property = facts(type_name).identifier.parent_of_credential?;
-        let of_arn = || Some((id.rsplit('/').nth(2)?, id.rsplit('/').next()?));
-        let (parent, last) = id.split_once('|').or_else(of_arn)?;
+        let split_arn = || Some((id.rsplit('/').nth(2)?, id.rsplit('/').next()?));
+        let (parent, last) = id.split_once('|').or_else(split_arn)?;
         Some(Self { parent: (property, parent), last })
     }
 
     /// Returns the credential, unless it is concealed.
     pub fn credential(self) -> Option<&'a str> {
-        Some(self.last).filter(|last| !last.is_empty() && !last.starts_with(DIGEST))
+        Some(self.last).filter(|last| !last.is_empty() && !last.starts_with(DIGEST_PREFIX))
     }
 
     /// Returns the identifier for Cloud Control, unless the credential is concealed.
@@ -50,8 +51,10 @@ impl<'a> SecretIdentifier<'a> {
     }
 
     fn digest(self) -> String {
-        let of = |plain: &str| format!("{DIGEST}{:.32}", Digest::compute(plain.as_bytes()).to_string());
-        self.credential().map_or_else(|| self.last.to_owned(), of)
+        match self.credential() {
+            Some(plain) => format!("{DIGEST_PREFIX}{:.32}", Digest::compute(plain.as_bytes()).to_string()),
+            None => self.last.to_owned(),
+        }
     }
 }
 
@@ -67,13 +70,13 @@ const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "ide
 /// Conceals the identifiers in a part of a record, which an earlier version of cdkd or another tool has
 /// written. `found` gets the type and the plain identifier of each.
 pub(crate) fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
-    for (of_type, of_id) in FIELDS {
-        if let (Some(type_name), Some(id)) = (value[of_type].as_str(), value[of_id].as_str())
+    for (type_field, id_field) in FIELDS {
+        if let (Some(type_name), Some(id)) = (value[type_field].as_str(), value[id_field].as_str())
             && SecretIdentifier::parse(type_name, id)
                 .is_some_and(|identifier| identifier.credential().is_some())
         {
             found(type_name, id);
-            value[of_id] = concealed(type_name, id).into();
+            value[id_field] = concealed(type_name, id).into();
         }
     }
     match value {

@@ -1,5 +1,11 @@
 //! This module knows which type of scalar a resource type has at which place. [`coerce`](super::coerce()) uses
 //! it.
+//!
+//! [`Shapes`] is a compact text for that, which the table of types stores. Most of this file makes the text from a JSON schema:
+//!
+//! 1. `SchemaReader` reduces the schema to a `Form`, and resolves `allOf`, `oneOf` and `anyOf` on the way.
+//! 2. `Layout` numbers the objects, so that recursive definitions can refer to each other.
+//! 3. `Layout::write` drops the members that need no conversion, merges equal objects, and writes the text.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -305,12 +311,12 @@ fn allows_only_words(node: &Value) -> bool {
 
 /// A form in which objects are replaced by their positions.
 #[derive(Clone, Debug)]
-enum Placed {
+enum NumberedForm {
     /// Any value, which stays as it is.
     Open,
     /// A scalar, with the sign that it has in the text.
     Scalar(&'static str),
-    List(Box<Placed>),
+    List(Box<NumberedForm>),
     Object(usize),
 }
 
@@ -318,7 +324,7 @@ enum Placed {
 struct Layout<'s> {
     reader: SchemaReader<'s>,
     positions: HashMap<&'s str, usize>,
-    objects: Vec<Members<Placed>>,
+    objects: Vec<Members<NumberedForm>>,
 }
 
 impl<'s> Layout<'s> {
@@ -330,33 +336,33 @@ impl<'s> Layout<'s> {
         if let Some(pointer) = pointer {
             self.positions.insert(pointer, position);
         }
-        let mut placed = Members::new();
+        let mut numbered = Members::new();
         for (name, form) in members {
-            placed.insert(name, self.place(form, MAX_SCHEMA_DEPTH));
+            numbered.insert(name, self.number_objects(form, MAX_SCHEMA_DEPTH));
         }
         if let Some(object) = self.objects.get_mut(position) {
-            *object = placed;
+            *object = numbered;
         }
         position
     }
 
     /// Replaces the objects in a form by their positions. `depth` limits definitions that lead to each other
     /// without an object in between.
-    fn place(&mut self, form: Form<'s>, depth: usize) -> Placed {
+    fn number_objects(&mut self, form: Form<'s>, depth: usize) -> NumberedForm {
         match form {
-            _ if depth == 0 => Placed::Open,
-            Form::Any | Form::Word => Placed::Open,
-            Form::Text => Placed::Scalar(""),
-            Form::Integer => Placed::Scalar("#"),
-            Form::Number => Placed::Scalar("%"),
-            Form::Boolean => Placed::Scalar("?"),
-            Form::List(items) => Placed::List(Box::new(self.place(*items, depth - 1))),
-            Form::Object(members) => Placed::Object(self.add_object(members, None)),
+            _ if depth == 0 => NumberedForm::Open,
+            Form::Any | Form::Word => NumberedForm::Open,
+            Form::Text => NumberedForm::Scalar(""),
+            Form::Integer => NumberedForm::Scalar("#"),
+            Form::Number => NumberedForm::Scalar("%"),
+            Form::Boolean => NumberedForm::Scalar("?"),
+            Form::List(items) => NumberedForm::List(Box::new(self.number_objects(*items, depth - 1))),
+            Form::Object(members) => NumberedForm::Object(self.add_object(members, None)),
             Form::Defined(pointer) => match self.positions.get(pointer) {
-                Some(position) => Placed::Object(*position),
+                Some(position) => NumberedForm::Object(*position),
                 None => match self.reader.definition(pointer, MAX_SCHEMA_DEPTH) {
-                    Form::Object(members) => Placed::Object(self.add_object(members, Some(pointer))),
-                    other => self.place(other, depth - 1),
+                    Form::Object(members) => NumberedForm::Object(self.add_object(members, Some(pointer))),
+                    other => self.number_objects(other, depth - 1),
                 },
             },
         }
@@ -396,7 +402,7 @@ impl<'s> Layout<'s> {
             let now: Vec<bool> = self
                 .objects
                 .iter()
-                .map(|object| object.values().any(|placed| contains_scalars(placed, &has_scalars)))
+                .map(|object| object.values().any(|numbered| contains_scalars(numbered, &has_scalars)))
                 .collect();
             if now == has_scalars {
                 break;
@@ -404,9 +410,9 @@ impl<'s> Layout<'s> {
             has_scalars = now;
         }
         for object in &mut self.objects {
-            for placed in object.values_mut() {
-                if !contains_scalars(placed, &has_scalars) {
-                    *placed = Placed::Open;
+            for numbered in object.values_mut() {
+                if !contains_scalars(numbered, &has_scalars) {
+                    *numbered = NumberedForm::Open;
                 }
             }
             // The text cannot contain such names. Without them it is not known either which names `*` stands
@@ -418,7 +424,7 @@ impl<'s> Layout<'s> {
                 object.retain(|name, _| !is_unwritable(name) && name != "*");
             }
             if !object.contains_key("*") {
-                object.retain(|_, placed| !matches!(placed, Placed::Open));
+                object.retain(|_, numbered| !matches!(numbered, NumberedForm::Open));
             }
         }
     }
@@ -448,31 +454,31 @@ impl<'s> Layout<'s> {
 }
 
 /// Whether a form contains a scalar with a known type.
-fn contains_scalars(placed: &Placed, has_scalars: &[bool]) -> bool {
-    match placed {
-        Placed::Open => false,
-        Placed::Scalar(_) => true,
-        Placed::List(items) => contains_scalars(items, has_scalars),
-        Placed::Object(position) => has_scalars.get(*position).copied().unwrap_or_default(),
+fn contains_scalars(numbered: &NumberedForm, has_scalars: &[bool]) -> bool {
+    match numbered {
+        NumberedForm::Open => false,
+        NumberedForm::Scalar(_) => true,
+        NumberedForm::List(items) => contains_scalars(items, has_scalars),
+        NumberedForm::Object(position) => has_scalars.get(*position).copied().unwrap_or_default(),
     }
 }
 
-fn write_object(object: &Members<Placed>, position: &mut impl FnMut(usize) -> usize) -> String {
+fn write_object(object: &Members<NumberedForm>, position: &mut impl FnMut(usize) -> usize) -> String {
     let (other, named): (Vec<_>, Vec<_>) = object.iter().partition(|(name, _)| *name == "*");
     let members: Vec<String> = named
         .into_iter()
         .chain(other)
-        .map(|(name, placed)| format!("{name}{}", write_shape(placed, position)))
+        .map(|(name, numbered)| format!("{name}{}", write_shape(numbered, position)))
         .collect();
     members.join(",")
 }
 
-fn write_shape(placed: &Placed, position: &mut impl FnMut(usize) -> usize) -> String {
-    match placed {
-        Placed::Open => "-".to_owned(),
-        Placed::Scalar(sign) => (*sign).to_owned(),
-        Placed::List(items) => format!("[{}", write_shape(items, position)),
-        Placed::Object(object) => format!(":{}", position(*object)),
+fn write_shape(numbered: &NumberedForm, position: &mut impl FnMut(usize) -> usize) -> String {
+    match numbered {
+        NumberedForm::Open => "-".to_owned(),
+        NumberedForm::Scalar(sign) => (*sign).to_owned(),
+        NumberedForm::List(items) => format!("[{}", write_shape(items, position)),
+        NumberedForm::Object(object) => format!(":{}", position(*object)),
     }
 }
 

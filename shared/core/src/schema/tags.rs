@@ -101,17 +101,18 @@ fn tag_shape(schema: &Value, node: &Value) -> Option<TagShape> {
         // If the schema allows several forms, the first known one counts.
         let forms =
             item.get("oneOf").and_then(Value::as_array).map_or(std::slice::from_ref(item), Vec::as_slice);
-        return forms.iter().find_map(|form| {
-            let properties = form.get("properties")?;
-            properties.get("Key").and(properties.get("Value"))?;
-            Some(match properties.get("PropagateAtLaunch") {
-                Some(_) => TagShape::PropagatingList,
-                None => TagShape::List,
-            })
-        });
+        for form in forms {
+            let properties = &form["properties"];
+            if properties.get("Key").is_some() && properties.get("Value").is_some() {
+                let is_propagating = properties.get("PropagateAtLaunch").is_some();
+                return Some(if is_propagating { TagShape::PropagatingList } else { TagShape::List });
+            }
+        }
+        return None;
     }
-    let map = is_type(node, "object") || node.get("patternProperties").is_some();
-    (map && node.get("properties").is_none()).then_some(TagShape::Map)
+
+    let is_map = is_type(node, "object") || node.get("patternProperties").is_some();
+    (is_map && node.get("properties").is_none()).then_some(TagShape::Map)
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     if let Some(reason) = text.unknown() {
         return Ok(Node::Unknown(reason.clone()));
     }
+    // An attribute of a custom resource that cdkd keeps as a secret can be encoded when it is read.
     if text.as_plain().is_none()
         && let Some(secret) = attribute_store::in_base64(&text)
     {

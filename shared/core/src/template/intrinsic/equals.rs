@@ -1,7 +1,7 @@
 //! `{"Fn::Equals": [left, right]}` is true if two values are the same string.
 //!
-//! A secret is not read for this. Its dynamic reference is compared instead. An SSM parameter that an earlier stack has yet to write
-//! counts as equal to nothing, until the stack has its turn.
+//! A secret is not read for this. Its dynamic reference is compared instead. An SSM parameter that an earlier stack of the run has yet
+//! to write is equal to no value. The condition is decided again when this stack is deployed.
 //!
 //! Source: AWS CloudFormation User Guide, "Condition functions".
 
@@ -24,7 +24,7 @@ pub(super) static FUNCTION: Function = Function {
 
 fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<'_>) -> Result<bool> {
     let [left, right] = FUNCTION.arguments(argument, at)?;
-    let side = |expression: &Value, index: usize| {
+    let evaluate_side = |expression: &Value, index: usize| {
         let at = at.index(index);
         let text = expect_text(&eval(expression, &evaluator.scope, &at)?, &at)?;
         match text.unknown() {
@@ -37,8 +37,8 @@ fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<
             }
         }
     };
-    let left = side(left, 0)?;
-    let right = side(right, 1)?;
+    let left = evaluate_side(left, 0)?;
+    let right = evaluate_side(right, 1)?;
     Ok(left.is_some() && left == right)
 }
 

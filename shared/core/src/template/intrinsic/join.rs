@@ -36,21 +36,24 @@ fn arguments<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v str, &'v Val
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
     let (delimiter, values) = arguments(argument, at)?;
     let at = &at.index(1);
-    let mut before = "";
+
+    // The text before the next item. It is empty until an item was appended, because `AWS::NoValue` gets no delimiter.
+    let mut separator = "";
     if let Value::Array(items) = values {
         for (index, item) in items.iter().enumerate() {
-            if append_text(item, scope, &at.index(index), before, builder)? {
-                before = delimiter;
+            if append_text(item, scope, &at.index(index), separator, builder)? {
+                separator = delimiter;
             }
         }
         return Ok(());
     }
+
     match eval(values, scope, at)? {
         Node::List(items) => {
             for item in items.iter().filter(|item| **item != Node::NoValue) {
-                builder.push_template_text(before);
+                builder.push_template_text(separator);
                 builder.push_value(&expect_text(item, at)?);
-                before = delimiter;
+                separator = delimiter;
             }
         }
         Node::NoValue => {}

@@ -1,5 +1,8 @@
 //! The intrinsic functions of the template language. Each function has a file here and an entry in
 //! [`FUNCTIONS`].
+//!
+//! Each file defines two functions. `analyze` checks the form of a call and collects its references, also in branches that are not
+//! taken. `evaluate` computes its value. `length` is the smallest example.
 
 mod and;
 mod base64;
@@ -94,8 +97,8 @@ pub(super) struct Call<'a> {
 pub(super) fn call(map: &Map<String, Value>) -> Option<Call<'_>> {
     let mut entries = map.iter();
     let (name, argument) = entries.next()?;
-    let calls = entries.next().is_none() && (name == ref_::FUNCTION.name || name.starts_with("Fn::"));
-    calls.then_some(Call { name, argument })
+    let is_call = entries.next().is_none() && (name == ref_::FUNCTION.name || name.starts_with("Fn::"));
+    is_call.then_some(Call { name, argument })
 }
 
 /// Recognizes a call of a condition function. Only here a map with the key `Condition` is a call too.

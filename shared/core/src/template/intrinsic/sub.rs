@@ -51,38 +51,44 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
                     append_text(value, scope, &at.index(1).key(name), "", builder)?;
                     continue;
                 }
-                check_name(name, at)?;
-                let node = match attribute_of(name) {
-                    Some((logical_id, attribute)) => get_att::attribute(logical_id, attribute, scope, at)?,
-                    None => ref_::value_of(name, scope, at)?,
-                };
-                // `AWS::NotificationARNs` is a list. In a string, its elements are separated by commas.
-                let node = match node {
-                    Node::List(items) if name == "AWS::NotificationARNs" => {
-                        let arns: Vec<&str> = items.iter().filter_map(Node::as_plain).collect();
-                        Node::text(arns.join(","))
-                    }
-                    node => node,
-                };
-                match node.scalar_text() {
-                    Some(text) => builder.push_value(&text),
-                    // `${AWS::NoValue}` is replaced by an empty string.
-                    None if node == Node::NoValue => {}
-                    None => {
-                        let problem = format!("needs strings, but `${{{name}}}` is {}", kind(&node));
-                        return Err(FUNCTION
-                            .error(&problem, at)
-                            .hint("join the elements of a list with `Fn::Join`"));
-                    }
-                }
+                append_reference(name, scope, at, builder)?;
             }
         }
     }
     Ok(())
 }
 
+/// Appends the value of `${Name}` or `${Name.Attribute}`, where `Name` is a parameter or a resource.
+fn append_reference(name: &str, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
+    check_name(name, at)?;
+    let node = match split_attribute(name) {
+        Some((logical_id, attribute)) => get_att::attribute(logical_id, attribute, scope, at)?,
+        None => ref_::value_of(name, scope, at)?,
+    };
+
+    // `AWS::NotificationARNs` is a list. In a string, its elements are separated by commas.
+    let node = match node {
+        Node::List(items) if name == "AWS::NotificationARNs" => {
+            let arns: Vec<&str> = items.iter().filter_map(Node::as_plain).collect();
+            Node::text(arns.join(","))
+        }
+        node => node,
+    };
+
+    match node.scalar_text() {
+        Some(text) => builder.push_value(&text),
+        // `${AWS::NoValue}` is replaced by an empty string.
+        None if node == Node::NoValue => {}
+        None => {
+            let problem = format!("needs strings, but `${{{name}}}` is {}", kind(&node));
+            return Err(FUNCTION.error(&problem, at).hint("join the elements of a list with `Fn::Join`"));
+        }
+    }
+    Ok(())
+}
+
 /// Splits `LogicalId.Attribute`. Names of pseudo parameters are not split.
-fn attribute_of(name: &str) -> Option<(&str, &str)> {
+fn split_attribute(name: &str) -> Option<(&str, &str)> {
     if name.starts_with("AWS::") { None } else { get_att::split(name) }
 }
 
@@ -110,7 +116,7 @@ fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) 
         }
         // The error shows only the variable, because the text around it may contain a password.
         let fragment = format!("${{{name}}}");
-        match (check_name(name, at), attribute_of(name)) {
+        match (check_name(name, at), split_attribute(name)) {
             (Err(error), _) => analyzer.errors.push(error),
             (Ok(()), Some((logical_id, _))) => analyzer.visit_resource(logical_id, &fragment, at),
             (Ok(()), None) => analyzer.visit_ref(name, &fragment, at),

@@ -34,7 +34,7 @@ pub enum MacroCheck {
     /// Nothing is checked. A rollback or an adoption has to deploy the earlier result of the macros as it is.
     Nothing,
     /// Only values that had placeholders are checked. A redeployed revision keeps its other values, but its imports may have changed.
-    StandIns,
+    Placeholders,
     /// All values are checked, because an earlier stack of the run may have changed an SSM parameter since the macros have run.
     AllValues,
 }
