@@ -89,7 +89,9 @@ impl Template {
         &'t self,
         conditions: &'t IndexMap<String, bool>,
     ) -> impl Iterator<Item = (&'t LogicalId, &'t Resource)> {
-        self.resources.iter().filter(|(_, resource)| holds(resource.condition.as_deref(), conditions))
+        self.resources
+            .iter()
+            .filter(|(_, resource)| is_condition_met(resource.condition.as_deref(), conditions))
     }
 
     /// Whether the template refers to a parameter outside of the section `Rules`.
@@ -108,7 +110,7 @@ impl Template {
     }
 
     /// Whether a condition refers to a parameter.
-    pub fn decides_by(&self, parameter: &str) -> bool {
+    pub fn has_condition_with(&self, parameter: &str) -> bool {
         self.conditions.values().any(|condition| mentions(condition, parameter))
     }
 
@@ -248,7 +250,7 @@ impl<'a> Scope<'a> {
 
 /// Whether a resource or an output with this condition exists. An unknown condition counts as false, because
 /// [`check()`] refuses it.
-fn holds(condition: Option<&str>, conditions: &IndexMap<String, bool>) -> bool {
+fn is_condition_met(condition: Option<&str>, conditions: &IndexMap<String, bool>) -> bool {
     condition.is_none_or(|name| conditions.get(name).copied().unwrap_or(false))
 }
 

@@ -24,7 +24,7 @@ use super::analysis::check::{UnknownResources, pending};
 use super::analysis::reads::{Reads, UnknownImports, reads};
 use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
-    Scope, Template, bind, check, conditions, dependencies, evaluate, holds, outputs, properties,
+    Scope, Template, bind, check, conditions, dependencies, evaluate, is_condition_met, outputs, properties,
 };
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -284,7 +284,7 @@ impl<'t> StackTree<'t> {
         for (path, stack) in self.stacks() {
             for (parameter, value) in &self.parameters(path, ValueSources::nothing())?.values {
                 if let Some(Reason::Unwritten { name }) = value.unknown()
-                    && stack.template.decides_by(parameter)
+                    && stack.template.has_condition_with(parameter)
                 {
                     names.insert(name.clone());
                 }
@@ -476,7 +476,8 @@ impl<'t> StackTree<'t> {
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
         let found = stack.template.outputs.get(name);
-        let Some(output) = found.filter(|output| holds(output.condition.as_deref(), &stack.conditions))
+        let Some(output) =
+            found.filter(|output| is_condition_met(output.condition.as_deref(), &stack.conditions))
         else {
             let message = format!("nested stack `{logical_id}` has no attribute `{attribute}`");
             let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);

@@ -13,7 +13,7 @@ use crate::secrets::{dynamic_reference, reference};
 use crate::template::intrinsic;
 use crate::template::intrinsic::{Call, Evaluate, Function};
 use crate::template::syntax::path::Path;
-use crate::template::{PseudoParameters, Template, holds};
+use crate::template::{PseudoParameters, Template, is_condition_met};
 
 /// The part of a template that contains an expression. It decides what the expression may refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,7 +224,7 @@ impl<'t> Analyzer<'t> {
                 if !self.taken {
                     return;
                 }
-                if holds(resource.condition.as_deref(), self.conditions) {
+                if is_condition_met(resource.condition.as_deref(), self.conditions) {
                     self.references.push(logical_id);
                     return;
                 }

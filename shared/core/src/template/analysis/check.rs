@@ -20,7 +20,7 @@ use crate::template::sections::outputs::evaluate_output;
 use crate::template::sections::rules;
 use crate::template::syntax::path::Path;
 use crate::template::{
-    BoundParameters, Lookups, PseudoParameters, Resource, Resources, Scope, Template, holds,
+    BoundParameters, Lookups, PseudoParameters, Resource, Resources, Scope, Template, is_condition_met,
 };
 use crate::value::{Node, Reason};
 
@@ -133,7 +133,7 @@ fn check_resource<'t>(
         ..template.properties_location(logical_id)
     };
     let here = Path::Root(&location);
-    let exists = holds(resource.condition.as_deref(), scope.conditions);
+    let exists = is_condition_met(resource.condition.as_deref(), scope.conditions);
 
     let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
     if let Some(condition) = &resource.condition {
@@ -210,7 +210,7 @@ fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
         {
             errors.push(unknown_condition(template, condition, &here.key("Condition")));
         }
-        if !holds(output.condition.as_deref(), scope.conditions) {
+        if !is_condition_met(output.condition.as_deref(), scope.conditions) {
             continue;
         }
         let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);

@@ -7,7 +7,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::graph::{Cycle, topological_order};
 use crate::name::LogicalId;
 use crate::template::syntax::path::Path;
-use crate::template::{Resource, Template, holds};
+use crate::template::{Resource, Template, is_condition_met};
 
 /// Returns the dependencies of each resource whose condition is true. Resources and dependencies are in
 /// template order.
@@ -112,7 +112,7 @@ fn exists(template: &Template, conditions: &IndexMap<String, bool>, logical_id: 
     template
         .resources
         .get(logical_id)
-        .is_some_and(|resource| holds(resource.condition.as_deref(), conditions))
+        .is_some_and(|resource| is_condition_met(resource.condition.as_deref(), conditions))
 }
 
 #[cfg(test)]

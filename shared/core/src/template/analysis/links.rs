@@ -14,7 +14,8 @@ use crate::name::{Account, ExportName, RecordKey};
 use crate::resource_types::facts;
 use crate::template::sections::outputs::evaluate_export_name;
 use crate::template::{
-    BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, bind, conditions, holds,
+    BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, bind, conditions,
+    is_condition_met,
 };
 use crate::value::{Node, Reason};
 
@@ -118,7 +119,7 @@ impl Links {
             text.as_plain().map(str::to_owned)
         };
         for (name, output) in &template.outputs {
-            if holds(output.condition.as_deref(), conditions)
+            if is_condition_met(output.condition.as_deref(), conditions)
                 && let Some(expression) = &output.export_name
                 && let Some(export_name) = evaluate_name(name, expression)
             {
@@ -128,7 +129,7 @@ impl Links {
 
         for (name, resource) in &template.resources {
             if let Some(property) = facts(&resource.type_name).plan.parameter_name
-                && holds(resource.condition.as_deref(), conditions)
+                && is_condition_met(resource.condition.as_deref(), conditions)
                 && let Some(expression) = resource.properties.get(property)
                 && let Some(parameter_name) = evaluate_name(name, expression)
             {

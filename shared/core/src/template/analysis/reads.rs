@@ -17,7 +17,7 @@ use crate::name::{Account, ExportName, RecordKey, RoleArn};
 use crate::template::evaluate::{eval, kind};
 use crate::template::intrinsic::{Function, get_stack_output, import_value};
 use crate::template::syntax::path::Path;
-use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Template, holds};
+use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Template, is_condition_met};
 use crate::value::{Node, Reason, Text};
 
 /// An output of another stack that an `Fn::GetStackOutput` reads.
@@ -198,7 +198,7 @@ pub(super) fn cross_stack_calls<'t>(
     }
     let root = TemplateLocation::stack(template.stack.as_str()).down("Outputs");
     for (name, output) in &template.outputs {
-        if holds(output.condition.as_deref(), conditions) {
+        if is_condition_met(output.condition.as_deref(), conditions) {
             let mut analyzer = Analyzer::new(template, conditions, Context::Value);
             analyzer.visit_expression(&output.value, &Path::Root(&root).key(name).key("Value"));
             calls.append(&mut analyzer.cross_stack_calls);

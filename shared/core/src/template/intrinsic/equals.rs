@@ -1,7 +1,7 @@
 //! `{"Fn::Equals": [left, right]}` is true if two values are the same string.
 //!
 //! A secret is not read for this. Its dynamic reference is compared instead. An SSM parameter that an earlier stack of the run has yet
-//! to write is equal to no value. The condition is decided again when this stack is deployed.
+//! to write is equal to no value, until the run comes to this stack.
 //!
 //! Source: AWS CloudFormation User Guide, "Condition functions".
 

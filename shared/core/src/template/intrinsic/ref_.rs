@@ -8,7 +8,7 @@ use super::{Evaluate, Function};
 use crate::error::Result;
 use crate::template::analysis::analyzer::{Analyzer, does_not_exist, unknown_name};
 use crate::template::syntax::path::Path;
-use crate::template::{Scope, holds};
+use crate::template::{Scope, is_condition_met};
 use crate::value::{Node, Reason};
 
 pub(super) static FUNCTION: Function =
@@ -39,7 +39,7 @@ pub(super) fn value_of(name: &str, scope: &Scope<'_>, at: &Path<'_>) -> Result<N
 pub(super) fn check_resource_exists(logical_id: &str, scope: &Scope<'_>, at: &Path<'_>) -> Result<()> {
     match scope.template.resources.get(logical_id) {
         None => Err(unknown_name(scope.template, logical_id, at)),
-        Some(resource) if holds(resource.condition.as_deref(), scope.conditions) => Ok(()),
+        Some(resource) if is_condition_met(resource.condition.as_deref(), scope.conditions) => Ok(()),
         Some(resource) => Err(does_not_exist(logical_id, resource.condition.as_deref(), at)),
     }
 }

@@ -1,8 +1,8 @@
 //! Finds out whether a macro has computed something from a placeholder. Such a result would be wrong for the real value.
 //!
-//! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become `Ref`s again. A macro that
-//! takes its length, for example, does not. So cdkd compares the results for two different sets of placeholders. If they differ, a third
-//! run with the first set tells real dependence from values that are new in every run, such as timestamps.
+//! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become `Ref`s again.
+//! A macro that takes its length, for example, does not. So cdkd compares the results for two different sets of placeholders. If they
+//! differ, a third run with the first set tells real dependence from values that are new in every run, such as timestamps.
 
 use std::sync::LazyLock;
 

@@ -186,6 +186,7 @@ impl Expansion {
         unknown_parameters.retain(|name| name != BOOTSTRAP_VERSION);
 
         let mut request = with_stack_name(original.clone(), stack);
+
         // The arguments of `Fn::Transform` must have their real values.
         let request_so_far = Value::Object(request.clone());
         let is_argument =

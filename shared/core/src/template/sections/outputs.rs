@@ -10,7 +10,7 @@ use crate::name::{ExportName, LogicalId};
 use crate::template::analysis::analyzer::{Analyzer, Context};
 use crate::template::evaluate::{eval, kind};
 use crate::template::syntax::path::Path;
-use crate::template::{Output, Scope, Template, holds};
+use crate::template::{Output, Scope, Template, is_condition_met};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// An evaluated output.
@@ -37,7 +37,7 @@ pub fn outputs(scope: &Scope<'_>) -> Result<IndexMap<String, OutputValue>> {
     let mut errors = Vec::new();
     let root = TemplateLocation::stack(scope.template.stack.as_str()).down("Outputs");
     for (name, output) in &scope.template.outputs {
-        if !holds(output.condition.as_deref(), scope.conditions) {
+        if !is_condition_met(output.condition.as_deref(), scope.conditions) {
             continue;
         }
         match evaluate_output(name, output, scope, &root.down(name.as_str())) {
@@ -59,7 +59,7 @@ pub(crate) fn exported_resources<'t>(
     let location = TemplateLocation::stack(template.stack.as_str());
     let mut analyzer = Analyzer::new(template, conditions, Context::Value);
     for output in template.outputs.values() {
-        if output.export_name.is_some() && holds(output.condition.as_deref(), conditions) {
+        if output.export_name.is_some() && is_condition_met(output.condition.as_deref(), conditions) {
             analyzer.visit_expression(&output.value, &Path::Root(&location));
         }
     }
@@ -151,7 +151,7 @@ impl Template {
         let root = Path::Root(&location);
         self.outputs
             .iter()
-            .filter(|(_, output)| holds(output.condition.as_deref(), conditions))
+            .filter(|(_, output)| is_condition_met(output.condition.as_deref(), conditions))
             .map(|(name, output)| {
                 let mut analyzer = Analyzer::new(self, conditions, Context::Value);
                 analyzer.visit_expression(&output.value, &root);

@@ -492,7 +492,7 @@ mod tests {
         found.iter().map(|error| (error.code().name().to_owned(), error.message().to_owned())).collect()
     }
 
-    fn holds(assert: &Value) -> Result<bool, String> {
+    fn is_condition_met(assert: &Value) -> Result<bool, String> {
         let found = errors(&json!({"R": {"Assertions": [{"Assert": assert}]}}));
         match found.first() {
             None => Ok(true),
@@ -538,7 +538,7 @@ mod tests {
             (json!("dev"), wrong("InvalidIntrinsic")),
         ];
         for (assert, expected) in table {
-            assert_eq!(holds(&assert), expected, "{assert}");
+            assert_eq!(is_condition_met(&assert), expected, "{assert}");
         }
     }
 

@@ -78,21 +78,21 @@ impl Template {
                 "Description" => template.description = reader.string(value, &at),
                 "Metadata" => template.metadata = reader.object(value, &at).unwrap_or_default().into(),
                 "Rules" => template.rules = reader.object(value, &at).unwrap_or_default().into(),
-                "Transform" => template.transform = reader.transform(value, &at),
+                "Transform" => template.transform = reader.read_transform(value, &at),
                 "Parameters" => {
-                    template.parameters = reader.entries(value, &at, Reader::parameter);
+                    template.parameters = reader.read_entries(value, &at, Reader::read_parameter);
                 }
-                "Mappings" => template.mappings = reader.entries(value, &at, Reader::mapping),
+                "Mappings" => template.mappings = reader.read_entries(value, &at, Reader::read_mapping),
                 "Conditions" => {
-                    template.conditions = reader.entries(value, &at, |_, value, _| Some(value));
+                    template.conditions = reader.read_entries(value, &at, |_, value, _| Some(value));
                 }
                 "Resources" => {
                     // The reader has refused each name that is no logical id.
-                    let resources = reader.entries(value, &at, Reader::resource).into_iter();
+                    let resources = reader.read_entries(value, &at, Reader::read_resource).into_iter();
                     template.resources =
                         resources.map(|(name, resource)| (LogicalId::unchecked(&name), resource)).collect();
                 }
-                "Outputs" => template.outputs = reader.entries(value, &at, Reader::output),
+                "Outputs" => template.outputs = reader.read_entries(value, &at, Reader::read_output),
                 // The macro of SAM takes this section away. Until then, it must not hide imports and exports.
                 "Globals" if has_macros => {}
                 "Hooks" => reader.add_unsupported("the section `Hooks`", &at),
@@ -201,7 +201,7 @@ impl Reader {
     }
 
     /// Reads a section that consists of named entries.
-    fn entries<T>(
+    fn read_entries<T>(
         &mut self,
         value: Value,
         at: &TemplateLocation,
@@ -235,12 +235,12 @@ impl Reader {
         entries
     }
 
-    fn parameter(&mut self, value: Value, at: &TemplateLocation) -> Option<Parameter> {
+    fn read_parameter(&mut self, value: Value, at: &TemplateLocation) -> Option<Parameter> {
         let declaration = self.object(value, at)?;
         Parameter::read(declaration, self, at)
     }
 
-    fn mapping(
+    fn read_mapping(
         &mut self,
         value: Value,
         at: &TemplateLocation,
@@ -267,13 +267,13 @@ impl Reader {
         Some(mapping)
     }
 
-    fn transform(&mut self, value: Value, at: &TemplateLocation) -> Vec<String> {
+    fn read_transform(&mut self, value: Value, at: &TemplateLocation) -> Vec<String> {
         match value {
             Value::String(name) => vec![name],
             Value::Array(items) => items
                 .into_iter()
                 .enumerate()
-                .flat_map(|(i, v)| self.transform(v, &at.down(i.to_string())))
+                .flat_map(|(i, v)| self.read_transform(v, &at.down(i.to_string())))
                 .collect(),
             Value::Object(mut map) => {
                 if let Some(Value::String(name)) = map.remove("Name") {
@@ -289,7 +289,7 @@ impl Reader {
         }
     }
 
-    fn resource(&mut self, value: Value, at: &TemplateLocation) -> Option<Resource> {
+    fn read_resource(&mut self, value: Value, at: &TemplateLocation) -> Option<Resource> {
         let logical_id = at.path.last().cloned().unwrap_or_default();
         let at = &at.clone().at(logical_id.as_str());
         let mut resource = Resource { properties: Map::new().into(), ..Resource::default() };
@@ -305,11 +305,11 @@ impl Reader {
                     }
                     resource.properties = self.object(value, at).unwrap_or_default().into();
                 }
-                "DependsOn" => resource.depends_on = self.depends_on(value, at),
+                "DependsOn" => resource.depends_on = self.read_depends_on(value, at),
                 "Condition" => resource.condition = self.string(value, at),
-                "DeletionPolicy" => resource.deletion_policy = self.policy(&value, at),
+                "DeletionPolicy" => resource.deletion_policy = self.read_policy(&value, at),
                 "UpdateReplacePolicy" => {
-                    resource.update_replace_policy = self.policy(&value, at);
+                    resource.update_replace_policy = self.read_policy(&value, at);
                     if resource.update_replace_policy == Some(DeletionPolicy::RetainExceptOnCreate) {
                         self.add_error("`UpdateReplacePolicy` cannot be `RetainExceptOnCreate`", at);
                     }
@@ -331,7 +331,7 @@ impl Reader {
         Some(resource)
     }
 
-    fn depends_on(&mut self, value: Value, at: &TemplateLocation) -> Vec<String> {
+    fn read_depends_on(&mut self, value: Value, at: &TemplateLocation) -> Vec<String> {
         match value {
             Value::String(name) => vec![name],
             Value::Array(items) => items
@@ -346,7 +346,7 @@ impl Reader {
         }
     }
 
-    fn policy(&mut self, value: &Value, at: &TemplateLocation) -> Option<DeletionPolicy> {
+    fn read_policy(&mut self, value: &Value, at: &TemplateLocation) -> Option<DeletionPolicy> {
         if value.is_object() {
             // A function computes the policy, which is read after `Template::expand`.
             return None;
@@ -361,7 +361,7 @@ impl Reader {
         policy
     }
 
-    fn output(&mut self, value: Value, at: &TemplateLocation) -> Option<Output> {
+    fn read_output(&mut self, value: Value, at: &TemplateLocation) -> Option<Output> {
         let mut output = Output::default();
         let mut has_value = false;
         for (key, value) in self.object(value, at)? {

@@ -14,7 +14,7 @@ use crate::address::StackPath;
 use crate::error::{Result, TemplateLocation};
 use crate::name::ExportName;
 use crate::template::intrinsic::import_value;
-use crate::template::{Scope, Template, evaluate, holds};
+use crate::template::{Scope, Template, evaluate, is_condition_met};
 use crate::value::{Piece, Reason, Text};
 
 impl StackTree<'_> {
@@ -58,7 +58,7 @@ impl StackTree<'_> {
         let find = |scope: &Scope<'_>| {
             let mut names = Vec::new();
             for (id, output) in &scope.template.outputs {
-                if holds(output.condition.as_deref(), scope.conditions)
+                if is_condition_met(output.condition.as_deref(), scope.conditions)
                     && let Some(expression) = &output.export_name
                     && let Some(name) = computed_text(expression, scope)
                 {
