@@ -187,12 +187,12 @@ impl Rollback {
         }
         if self.is_needed {
             let message = format!(
-                "{} was not rolled back: a dependent stack could not delete its new resources, which may still use \
-                this stack",
+                "{} was not rolled back after the deploy failed. A stack that depends on it could not delete the resources that it \
+                 had just created, and these may still use this stack",
                 stack.key()
             );
             let reason = Error::new(Code::StackHasActiveImportsError, message)
-                .hint("deploy again; to give up instead, destroy both stacks");
+                .hint("fix the failure, and deploy again. To give up instead, destroy both stacks");
             return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
         }
         if self.has_had_turn() {

@@ -148,8 +148,8 @@ impl Adoption {
         self.warnings.extend(policy_warnings(key, stack, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
-                "resources of {key} use `AWS::StackId`, so CloudFormation keeps a proxy stack: a small stack with the same id. Do \
-                 not delete it, or the resources cannot return to CloudFormation with that id"
+                "resources of {key} use `AWS::StackId`, so the adoption leaves a small stack with that id in CloudFormation (a \
+                 proxy stack). Do not delete it, or the resources cannot return to CloudFormation with that id"
             ));
         }
         self.stacks.insert(key.clone(), adopted);
@@ -312,8 +312,8 @@ async fn outputs_to_keep(
 fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<String> {
     (!kept_outputs.is_empty()).then(|| {
         format!(
-            "CloudFormation keeps a proxy stack of {key}, a small stack that cdkd maintains for you, because other \
-             stacks use its outputs {}",
+            "CloudFormation keeps a proxy stack of {key}, a small stack that cdkd maintains for you, because other stacks use its \
+             outputs {}. Do not delete the proxy stack",
             kept_outputs.iter().cloned().collect::<Vec<_>>().join(", ")
         )
     })

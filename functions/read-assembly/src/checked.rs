@@ -181,8 +181,8 @@ fn lasting_stacks(
             ));
         } else if rules.needs_saved_plan(key) || rules.guards_data(key) {
             notices
-                .push(format!("a rule of the installation protects {key}, so its automatic destroy may be refused when it expires; \
-                    destroy it yourself in that case"));
+                .push(format!("{key} is set to expire, but an administrator's rule protects it, and may block the automatic \
+                     destroy. If the stack outlives its expiry date, destroy it yourself"));
         }
     }
     notices

@@ -73,8 +73,8 @@ pub(crate) async fn expand(
     }
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
-            "the `TemplateURL` of a nested stack uses an output of `{}`, with its value from before this deploy; if this deploy \
-             changes the value, deploy once more",
+            "the `TemplateURL` of a nested stack uses an output of `{}`. cdkd reads nested templates first, so it used the value \
+             from before this deploy. If this deploy changes the output, deploy once more",
             stack.name
         ));
     }
@@ -82,8 +82,8 @@ pub(crate) async fn expand(
         for stack in &selection.stacks {
             for name in stack.provided_macros().into_iter().filter(|name| expanded.own.contains(name)) {
                 selection.warnings.push(format!(
-                "the macro `{name}` ran in the version from before this deploy; if this deploy of `{}` changes the \
-                 macro, deploy once more",
+                "macros run before any stack is deployed, so the macro `{name}` ran in the version from before this deploy. If \
+                 this deploy of `{}` changes the macro, deploy once more",
                 stack.name
             ));
             }

@@ -249,7 +249,7 @@ async fn returning(
         return Ok(Part::AsThen);
     }
     if first.before == Before::New && had_predecessor(invocation, scope, key, first).await? {
-        let why = "cdkd once managed another stack of that name, and cannot tell whether that stack existed at the time";
+        let why = "an earlier stack had the same name, and cdkd cannot tell whether it still existed before that deploy";
         return Ok(Part::Excluded(scope.left_behind(key, why)));
     }
     Ok(Part::GoesBack(Box::new(Returning { record, revision, rolled_back })))

@@ -31,7 +31,7 @@ pub(crate) async fn to_convert(
             if !is_on_record || invocation.cloudformation.has_resources(region, key.stack.as_str()).await? {
                 let message = format!(
                     "{key} cannot be adopted with the other stacks that you named: they were deployed by the separate tool `cdkd` \
-                     (npm), and it was not"
+                     (npm), and {key} was not"
                 );
                 return Err(Error::new(Code::CannotAdopt, message).hint(format!(
                     "adopt it with a separate command: \

@@ -71,19 +71,19 @@ impl Client {
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {
                 Some(error) => {
-                    format!("its destroy `{run}` failed, and is retried daily: {}", error.message)
+                    format!("its automatic destroy `{run}` failed, and is retried daily: {}", error.message)
                 }
-                None => format!("its destroy `{run}` is still running"),
+                None => format!("its automatic destroy `{run}` is still running"),
             });
         }
 
         let storage = self.state_storage().await?;
         let markers = self.times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
         Ok(if markers.is_empty() {
-            "cdkd destroys it only after it has sent the expiry warning, and has not yet done so; if this persists, check that cdkd \
-             may publish to the stack's SNS topics".to_owned()
+            "it is not destroyed yet, because cdkd must first send the expiry warning. If this persists, check that cdkd may \
+             publish to the stack's SNS topics".to_owned()
         } else {
-            "it is not destroyed until cdkd's next scheduled check; nothing has to be done".to_owned()
+            "it is not destroyed until cdkd's next scheduled check".to_owned()
         })
     }
 }

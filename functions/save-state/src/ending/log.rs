@@ -22,8 +22,8 @@ pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summarie
     {
         tracing::warn!(
             error = error.message(),
-            "the deploy finished, but could not be marked as complete in the history; check the \
-            plan of the next rollback"
+            "the deploy finished, but could not be marked as complete in the history. A later rollback may go back too far, so \
+             read its plan first"
         );
     }
 }
@@ -44,8 +44,8 @@ pub(crate) async fn note_confirmation(
     if let Err(error) = invocation.state.log_confirmation(&config.run.name, &summary).await {
         tracing::warn!(
             error = error.message(),
-            "this deploy changed nothing, and could not be added to the history; check the plan \
-            of the next rollback"
+            "this deploy changed nothing, and could not be added to the history. A later rollback may go back too far, so read its \
+             plan first"
         );
     }
 }

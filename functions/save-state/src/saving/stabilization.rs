@@ -51,7 +51,8 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
                 stack = %key,
                 resource = %resource.address,
                 request = resource.request_token,
-                "a resource failed to stabilize after its deploy had ended; deploy the stack again to replace it"
+                "a deploy ended while AWS was still setting up a resource, and that resource has now failed to stabilize; deploy \
+                 the stack again to replace it"
             );
         }
         matches!(stabilization_of, Stabilization::No | Stabilization::Unknown)

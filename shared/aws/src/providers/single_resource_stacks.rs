@@ -160,8 +160,8 @@ impl SingleResourceStacks<'_> {
                         return fail(
                             400,
                             format!(
-                                "cdkd changes this type through CloudFormation, and the identifier of `{logical_id}` \
-                            is not known; replace the resource with `--recreate`"
+                                "to update this type, cdkd has to import the resource into a CloudFormation stack, but the \
+                                 identifier of `{logical_id}` is not known; replace the resource with `--recreate`"
                             ),
                         );
                     };

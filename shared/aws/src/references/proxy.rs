@@ -186,11 +186,12 @@ fn may_be_repeated(failure: &Failure) -> bool {
 
 fn not_a_proxy(key: &RecordKey) -> Error {
     let message = format!(
-        "CloudFormation already has a stack {key}. cdkd needs that name for a proxy stack: a small CloudFormation stack that mirrors \
-         the exports and imports of your stack"
+        "CloudFormation already has a stack {key}, so cdkd cannot share the exports and imports of your stack with CloudFormation. \
+         For that, cdkd needs a small CloudFormation stack of the same name (a proxy stack)"
     );
     Error::new(Code::DeployedByCloudFormation, message).hint(format!(
-        "if {} or {} was interrupted, run it again; otherwise rename one of the stacks",
+        "if `cdk deploy` created that stack, or its adoption was interrupted, run {}. If {} was interrupted, run it again. If the \
+         two stacks are unrelated, rename yours",
         NextCommand::adopt([key]),
         NextCommand::release([key])
     ))

@@ -112,8 +112,8 @@ impl<'c> ReleasedStack<'c> {
         }
         let refusal = || {
             refused(format!(
-                "the interrupted adoption of {root} cannot be undone, because cdkd has deployed the stack \
-                since"
+                "{root} cannot go back to CloudFormation yet. Its adoption was interrupted, and cannot be undone, because cdkd has \
+                 deployed the stack since"
             ))
             .hint(format!(
                 "finish the adoption with {}, and run this command again",
@@ -215,8 +215,8 @@ impl<'c> ReleasedStack<'c> {
             }
         }
         let message = format!(
-            "the adoption cannot be undone, because CloudFormation would change resources of {self} when it gets its \
-             original template back: {}",
+            "the adoption of {self} was interrupted, and cannot be undone. Restoring the original template would make \
+             CloudFormation change these resources: {}",
             changed.join(", ")
         );
         let adopt = NextCommand::adopt_named([self.name.as_str()], self.region.as_str());

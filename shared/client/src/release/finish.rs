@@ -101,8 +101,8 @@ impl ReleasedStack<'_> {
             "CloudFormation imported {self}, but could not update it with the app's template ({reached}): {reasons}"
         );
         let hint = "CloudFormation manages the stack now. Correct the cause, and run the same command again. If the fix is in the \
-            app, such as a custom resource that has to accept a second `Create`, run `cdk deploy --no-rollback` instead. Do not roll \
-            the stack back, because that deletes policies in use";
+             app, such as a custom resource that has to accept a second `Create`, run `cdk deploy --no-rollback` instead. Do not \
+             roll the stack back in CloudFormation, because that deletes policies that are in use";
         Err(refused(message).hint(hint))
     }
 }

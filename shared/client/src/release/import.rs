@@ -116,8 +116,8 @@ impl ReleasedStack<'_> {
             if !is_retained(&self.template().await?.unwrap_or_default()) {
                 let reasons = self.reasons().await;
                 let message = format!(
-                    "the release has to move a resource out of cdkd's helper stack {self}, but CloudFormation could \
-                    not retain the resource: {reasons}"
+                    "the release has stopped. cdkd created a resource through the helper stack {self}, and has to take it out of \
+                     that stack, but CloudFormation could not retain the resource: {reasons}"
                 );
                 return Err(refused(message).hint("correct that cause, and run the same command again"));
             }

@@ -48,8 +48,8 @@ impl Target<'_> {
             let proxy = Proxy::from_template(&self.template);
             if let Some(name) = proxy.exports().keys().find(|name| !own.contains_key(**name)) {
                 let message = format!(
-                    "{stack} cannot go back to CloudFormation yet: its proxy stack, which mirrors its exports in CloudFormation, \
-                     exports `{name}` for a nested stack, and CloudFormation cannot move an export"
+                    "{stack} cannot go back to CloudFormation yet. cdkd has published the export `{name}` of a nested stack in \
+                     CloudFormation under the parent's name, and CloudFormation cannot move an export to the nested stack"
                 );
                 let hint = "add `stack.addMetadata('cdkd:proxy-stack', { exports: false })` to the app, deploy it, and \
                     release the stack again";

@@ -50,7 +50,8 @@ impl Twin {
             )
         } else {
             format!(
-                "deleting either stack would delete that resource; to leave the resources to CloudFormation, run {}",
+                "deleting either stack would delete that resource. To leave the resources to CloudFormation, run {}, which deletes \
+                 nothing in AWS",
                 NextCommand::destroy([&self.key]).retaining_all()
             )
         }

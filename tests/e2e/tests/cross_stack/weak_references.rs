@@ -238,11 +238,17 @@ fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
     world.deploy(app("handed-first"));
     let first = world.held("HandedTop");
     let alone = json!({ "stacks": ["HandedBase"], "options": { "dryRun": true } });
-    assert!(world.deploy_with(app("handed-second"), alone.clone()).says("may still use the old resources"));
+    assert!(
+        world
+            .deploy_with(app("handed-second"), alone.clone())
+            .says("If they use those resources, deploy them too")
+    );
     world.fail(cdkd_e2e::PARAMETER, "UPDATE", "HandedTop");
     world.try_deploy(app("handed-second")).refused("ProvisioningFailed");
     assert!(world.held("HandedTop") == first && world.queue_lives(&first));
-    assert!(world.deploy_with(app("handed-second"), alone).says("may still use the old resources"));
+    assert!(
+        world.deploy_with(app("handed-second"), alone).says("If they use those resources, deploy them too")
+    );
     world.deploy(app("handed-second"));
     assert!(world.queue_lives(&world.held("HandedTop")) && !world.queue_lives(&first));
     crate::command_line::command::run(world.aws.api(), &["rollback", "HandedTop", "--dry-run"])

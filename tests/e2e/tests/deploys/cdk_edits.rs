@@ -192,7 +192,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     cdkdctl(&world, &format!("deploy renamed-stack/2 Second --moves {file}"))
         .refuses("StackHasActiveImportsError");
     cdkdctl(&world, &format!("deploy renamed-stack/2 Second --moves {file} --retire-exports"))
-        .shows("is retired, and stays for RenamedReader");
+        .shows("is retired: the app no longer has it, but it stays for RenamedReader");
     run(world.aws.api(), &["destroy", "Second", "--yes"]).refuses("RenamedReader");
     cdkdctl(&world, &format!("deploy renamed-stack/2 --moves {file} --refuse-data-loss")).shows("deployed");
     check(2, "First", "Second", &file);

@@ -198,7 +198,7 @@ fn p31_a_run_ends_before_a_distribution_has_settled() {
         sweep();
     }
     let log = world.aws.api().log_lines("/aws/lambda/cdkd-save-state").unwrap();
-    assert!(log.iter().any(|line| line.contains("a resource failed to stabilize")), "{log:?}");
+    assert!(log.iter().any(|line| line.contains("resource has now failed to stabilize")), "{log:?}");
     assert_eq!(world.deploy(Stack::with("Breaks", &site("one"))).word(), "deployed");
     assert_ne!(world.physical_id("Breaks", "Site"), first, "the failed distribution was replaced");
     world.destroy("Breaks");

@@ -333,7 +333,7 @@ fn an_alarm_says_that_it_cannot_roll_back_a_stopped_run_and_a_rollback_does() {
     alarm.go_off();
     let cause = api.wait(&again).unwrap().cause_json();
     assert!(
-        cause["hint"].as_str().unwrap().contains("the changes of an earlier deploy are still live"),
+        cause["hint"].as_str().unwrap().contains("monitored its alarms, and its changes are still live"),
         "{cause}"
     );
     assert_eq!(api.wait(cause["details"]["rollback"].as_str().unwrap()).unwrap().status, "FAILED");

@@ -255,7 +255,7 @@ fn managed_again(stack: &Stack) -> Error {
     let region = stack.stack_id().and_then(|arn| arn.split(':').nth(3));
     let forget = NextCommand::destroy_named([name], region).retaining_all();
     Error::new(Code::CannotAdopt, message).hint(format!(
-        "remove them from cdkd's state with {forget}, which deletes nothing in AWS, and adopt the stack again"
+        "remove them from cdkd's state with {forget}, which deletes nothing in AWS. Then adopt the stack again"
     ))
 }
 

@@ -191,7 +191,7 @@ fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
         Some(last_update) if last_update == updated_at(stack) => Ok(()),
         Some(_) => {
             let message = format!(
-                "CloudFormation updated `{}` after cdkd read it for this adoption",
+                "the adoption has stopped, because CloudFormation updated `{}` after cdkd read it",
                 stack.stack_id().unwrap_or_default()
             );
             Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"))

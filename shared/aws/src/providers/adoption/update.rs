@@ -244,8 +244,8 @@ impl Update<'_> {
 
     fn would_change(&self, changed: &[String]) -> Error {
         let message = format!(
-            "the adoption only sets `DeletionPolicy` to `Retain`, but in that update CloudFormation would change \
-             resources of `{}` too: {}",
+            "the adoption has stopped. It first updates the stack to set `DeletionPolicy` to `Retain`, and in that update \
+             CloudFormation would change resources of `{}` too: {}",
             self.name(),
             changed.join(", ")
         );

@@ -26,7 +26,7 @@ const MOST_PLANS: usize = 50;
 
 /// Why a person is asked whose deploy has had its turn, and has to wait again.
 const LOST_PLACE: &str =
-    "it has to queue again behind newer deploys of the same stacks, and will then overwrite their changes";
+    "newer deploys of the same stacks are now ahead of it in the queue, and it will overwrite their changes";
 
 /// Why a person is asked who has confirmed another plan in the same command.
 const OTHER_PLAN: &str = "the plan changed after you approved it";

@@ -96,9 +96,9 @@ impl Destroy {
             && let Some(name) = Box::pin(deployed.possible_construct_path()).await
         {
             terminal
-                .warn(&format!("`{name}` is taken as the name of a deployed stack, but may be the construct path of a \
-                    different stack of the app. To be safe, this destroy refuses to delete data; run it without `--yes` \
-                    to check the stack first"));
+                .warn(&format!("`{name}` is taken as the name of a deployed stack, but may be the construct path of a different \
+                     stack of the app. To be safe, this destroy refuses to delete data. Run it without `--yes` to see the stack \
+                     and confirm it"));
             self.refuses_data_loss = true;
         }
 

@@ -242,8 +242,9 @@ async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Resu
         return Ok(());
     }
 
-    let message =
-        format!("the last deploy under the app name `{name}` includes no stack of the app in this folder");
+    let message = format!(
+        "nothing was rolled back. The last deploy under the app name `{name}` includes no stack of the app in this folder"
+    );
     Err(Error::with_code(Code::CannotRollBack, message)
         .hint(format!("name the stacks to roll back, or add `--app-name {name}` to undo that deploy anyway")))
 }

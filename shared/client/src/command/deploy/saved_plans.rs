@@ -4,7 +4,7 @@
 //! that plan, or if the caller has given the id.
 
 use cdkd_client::Error;
-use cdkd_core::references::abridged;
+use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
 use cdkd_core::stack_plan::view::StackView;
 use cdkd_core::{Code, NextCommand};
 
@@ -13,8 +13,6 @@ use crate::screen::terminal::Terminal;
 
 /// What the notice of an earlier installation says, whose views lack `needsSavedPlan`.
 const NOTICE: &str = "only by a saved plan";
-/// How many stacks a reason names.
-const NAMED: usize = 10;
 
 /// Returns the sentence that says which stacks of a plan need a saved one, if any does.
 pub fn reason(planned: &Ended) -> Option<String> {
@@ -25,15 +23,7 @@ pub fn reason(planned: &Ended) -> Option<String> {
     if stacks.is_empty() {
         return planned.view.notices.iter().find(|notice| is_notice(notice)).cloned();
     }
-    Some(rule_in_words(&stacks))
-}
-
-/// Says what the rule demands for some stacks.
-pub fn rule_in_words(stacks: &[String]) -> String {
-    format!(
-        "an administrator's rule (`SavedPlanStacks`) allows changing {} {NOTICE}, which works like a change set",
-        abridged(stacks, NAMED, ", ")
-    )
+    Some(saved_plan_rule_in_words(&stacks))
 }
 
 /// Whether a notice says that the installation needs a saved plan.

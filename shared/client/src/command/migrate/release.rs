@@ -13,7 +13,7 @@ use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::release::{ACCEPTED_BY, Deployed, HandBack};
-
+use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
 use serde_json::json;
@@ -199,7 +199,7 @@ impl Release {
 
     /// Refuses a run that needs the saved plan with this id, unless somebody is there to confirm it.
     fn check_saved_plan(&self, run: &StartDestroy, id: &str, terminal: &Terminal) -> Result<()> {
-        let message = saved_plans::rule_in_words(&run.stacks);
+        let message = saved_plan_rule_in_words(&run.stacks);
         if self.dry_run {
             terminal.print(&format!("{message}: add `--plan {id}` to the command"));
         } else if !saved_plans::can_be_confirmed(self.yes, terminal) {

@@ -188,7 +188,10 @@ fn expiry_finding(stack: &ExpiredStack) -> Finding {
     if now().since(Timestamp::from_millis(stack.since)) < DAY {
         Finding::healthy(stack.to_string())
     } else {
-        Finding::problem(format!("{stack}; fix the cause, or deploy it with `--expire-in never`"))
+        Finding::problem(format!(
+            "{stack}. To let cdkd destroy the stack, fix the cause. To keep the stack, deploy it with \
+             `--expire-in never`"
+        ))
     }
 }
 

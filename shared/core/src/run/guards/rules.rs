@@ -67,11 +67,18 @@ impl Rules {
     pub(crate) fn refuse_unsaved(&self, changed: &[RecordKey], hint: &str) -> Option<Error> {
         let names: Vec<_> =
             changed.iter().filter(|key| self.needs_saved_plan(key)).map(ToString::to_string).collect();
-        let message =
-            format!("this installation changes {} only by a saved plan", abridged(&names, NAMED, ", "));
+        let message = saved_plan_rule_in_words(&names);
         (!names.is_empty())
             .then(|| Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "savedPlan"))
     }
+}
+
+/// Says what the rule `SavedPlanStacks` demands for some stacks. Clients find this notice by the words "only by a saved plan".
+pub fn saved_plan_rule_in_words(stacks: &[String]) -> String {
+    format!(
+        "an administrator's rule (`SavedPlanStacks`) allows changing {} only by a saved plan, which works like a change set",
+        abridged(stacks, NAMED, ", ")
+    )
 }
 
 /// Returns the id of the plan of a destroy. Nothing is stored for it, because it follows from the plans of the stacks.

@@ -52,7 +52,7 @@ impl Mover {
         };
         let (why, hint) = match &stack.successor {
             None if !stack.record.was_deployed() && departures.is_empty() => (
-                "its first deploy failed and left data in".to_owned(),
+                "its failed first deploy left resources that may hold data:".to_owned(),
                 format!("keep these resources in the app, or allow the loss of their data with `{}`", keep_data(&mut left)),
             ),
             None => {
@@ -79,7 +79,7 @@ impl Mover {
                     .to_owned(),
             ),
             Some(new) => (
-                format!("its renamed stack `{new}` has no matching resource for the data in"),
+                format!("the stack that replaces it, `{new}`, has no match for these resources with data:"),
                 format!(
                     "list their moves in the mapping file, and keep their physical names; or allow the loss of their data with `{}`",
                     keep_data(&mut left)

@@ -420,7 +420,8 @@ impl Mover {
                     let_go(&from)
                 );
                 let message =
-                    format!("an earlier deploy began to move `{from}` to `{to}`, but did not finish");
+                    format!("an earlier deploy began to move `{from}` to `{to}`, but did not finish. This deploy does not complete \
+                         the move, and could lose the resource");
                 Some(Error::new(Code::CannotMove, message).hint(hint))
             }));
         }

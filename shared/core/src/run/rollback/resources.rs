@@ -318,7 +318,8 @@ impl<'p> Past<'p> {
                 && !self.stacks.get(name).is_some_and(is_attachment)
             {
                 let message = format!(
-                    "`{}` has moved to `{to}`, and that stack is not part of the rollback",
+                    "the rollback would have to move a resource back: `{}` has moved to `{to}`, and that stack is not part of the \
+                     rollback",
                     location(name, id)
                 );
                 let hint = if let Some(run) = self.last_run_before(&to.stack, &rollback_resources.point, log)
@@ -379,15 +380,16 @@ impl<'p> Past<'p> {
             }
             if source.is_some() {
                 let message = format!(
-                    "at the point to roll back to, `{now}` was still being moved from `{}`, so after the rollback \
-                     neither stack would have it",
+                    "the rollback would return to a time when `{now}` was still being moved from `{}`. Afterwards, neither stack \
+                     would have the resource",
                     way.first
                 );
                 let run = self.last_kept_run(&way.first.stack, point, log).unwrap_or("RUN");
                 errors.push(refusal(message).hint(hint_of_earlier_move(run)));
             } else {
                 let message = format!(
-                    "`{now}` was moved from `{}`, and that stack is not part of the rollback",
+                    "the rollback would have to move a resource back: `{now}` was moved from `{}`, and that stack is not part of \
+                     the rollback",
                     way.first
                 );
                 errors.push(refusal(message).hint(

@@ -169,10 +169,12 @@ impl<'a> RollbackScope<'a> {
                 rolled_back.iter().find(|entry| !self.is_attempt(entry) && entry.occasion.is_deploy())
         {
             let message = format!(
-                "the deploy `{}` changed {key} after the deploy to be undone, `{}`",
+                "nothing was rolled back, because the newer deploy `{}` changed {key} after the deploy to be undone, `{}`",
                 later.run, self.point.run
             );
-            return Err(refusal(message).hint(format!("to undo both, add `--to {}`", self.point.name())));
+            return Err(
+                refusal(message).hint(format!("to undo both deploys, add `--to {}`", self.point.name()))
+            );
         }
         Ok(rolled_back)
     }
@@ -185,7 +187,7 @@ impl<'a> RollbackScope<'a> {
         rolled_back: &[(EntryKey, StoredEntry)],
     ) -> Option<String> {
         let why = if self.is_other_stack(key, rolled_back) {
-            "cdkd stopped managing it since then, and the current stack with that name has a separate history"
+            "cdkd stopped managing it after that deploy, and the current stack with that name has a separate history"
                 .to_owned()
         } else if self.is_of_other_app(key, record, rolled_back) {
             owner_of(record, rolled_back).map_or_else(

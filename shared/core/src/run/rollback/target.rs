@@ -51,7 +51,8 @@ impl Log {
             Some(_) => format!("the names of several runs begin with `{name}`"),
         };
         Err(refusal(why).hint(format!(
-            "{} lists the deploys whose names you can pass to `--to`; one that only updated consumers does not count",
+            "{} lists the deploys whose names you can pass to `--to`. A run that only redeployed importing stacks with new values \
+             cannot be named",
             NextCommand::history([])
         )))
     }
@@ -319,7 +320,8 @@ impl LastDeploy {
                     .any(|entry| entry.time() < attempts.first().at && entry.occasion.is_deploy())
                 {
                     let message = format!(
-                        "the rollback `{}` already rolled back the last deploy of {key}, and earlier ones too",
+                        "it is unclear which deploy to undo: the rollback `{}` already rolled back the last deploy of {key}, and \
+                         earlier ones too",
                         rollback.name
                     );
                     let hint = format!("name the deploy to return to, such as `--to {}`", point.name());

@@ -451,7 +451,7 @@ fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
         exclusion(first().deploy(3, Some("blog"), &["~B"]), "blog").contains("belongs to the app `blog`")
     );
     let recreated = Account::default().deploy(2, shop, &["+A", "B"]).deploy(3, shop, &["+B"]);
-    assert!(exclusion(recreated, "shop").contains("cdkd stopped managing it since"));
+    assert!(exclusion(recreated, "shop").contains("cdkd stopped managing it after that deploy"));
 }
 
 #[test]
@@ -604,5 +604,5 @@ fn a_run_that_has_only_updated_a_consumer_is_refused_with_that_reason() {
     let error = account.log().find("run-of-2-o-clock~1").unwrap_err();
 
     assert_eq!(error.code(), Code::CannotRollBack);
-    assert!(format!("{error:?}").contains("only updated consumers"), "{error:?}");
+    assert!(format!("{error:?}").contains("only redeployed importing stacks"), "{error:?}");
 }

@@ -106,7 +106,8 @@ impl RunStacks {
         };
 
         self.selection.notices.push(format!(
-            "{key} cannot be redeployed: {obstacle}; deploy its app to give it the new values of its imports"
+            "{key} uses values of the stacks in this deploy, but cannot be redeployed: {obstacle}. Deploy its app to give it the \
+             new values"
         ));
         Ok(None)
     }

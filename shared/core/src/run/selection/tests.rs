@@ -225,7 +225,8 @@ fn the_search_for_followers_ends_at_a_stack_that_cannot_follow() {
     assert_eq!(
         stacks.selection.notices,
         [
-            "Reports (us-east-1) cannot be redeployed: it cannot be read; deploy its app to give it the new values of its imports"
+            "Reports (us-east-1) uses values of the stacks in this deploy, but cannot be redeployed: it cannot be read. Deploy its \
+             app to give it the new values"
         ]
     );
 

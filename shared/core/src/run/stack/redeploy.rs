@@ -92,8 +92,8 @@ impl UnplannedStack {
         let Some((step, change)) = found else { return Ok(()) };
 
         let message = format!(
-            "cdkd cannot stop managing the resource of {} whose delete failed. To do so it redeploys the stack, and \
-             that would also change {change} of `{}`",
+            "cdkd cannot stop managing the resource of {} whose delete failed. Releasing a resource redeploys its stack, and that \
+             would also change {change} of `{}`",
             self.key(),
             step.id
         );
@@ -165,12 +165,20 @@ impl UnplannedStack {
         } else {
             Code::RevisionMismatch
         };
-        let why = if deploy.resources.contains_key(&step.id) {
-            format!("a condition has changed, and `{}` would be removed", step.id)
+        let trigger = if config.reason == StackReason::Follower {
+            "It uses values that this deploy changes, so cdkd has to deploy"
         } else {
-            format!("its last successful deploy did not have `{}`, which would be removed", step.id)
+            "This command has to deploy"
         };
-        let message = format!("{} cannot be redeployed from its saved template, because {why}", self.key());
+        let why = if deploy.resources.contains_key(&step.id) {
+            format!("a condition of that template has changed, so `{}` would be removed", step.id)
+        } else {
+            format!("`{}` would be removed, because an unfinished deploy added it later", step.id)
+        };
+        let message = format!(
+            "{} cannot be redeployed. {trigger} the template of its last successful deploy, but {why}",
+            self.key()
+        );
         Err(Error::new(code, message).hint("deploy the app of that stack first, and run this command again"))
     }
 }

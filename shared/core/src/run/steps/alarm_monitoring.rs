@@ -33,7 +33,7 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
         go_back = go_back.updating_consumers();
     }
     error.hint(format!(
-        "the stacks stay as they are, and nothing was deleted: roll back with {go_back}, or deploy again"
+        "rollback is off, so the changes of this deploy stay live, and nothing was deleted; roll back with {go_back}, or deploy again"
     ))
 }
 
@@ -102,11 +102,11 @@ impl RollbackReport {
             Some((format!("the rollback is not complete in {}", list(&left)), hint))
         } else if !staged.is_empty() {
             let message = format!(
-                "this deploy was rolled back, but the changes of an earlier deploy are still live: it stopped while it \
-                 monitored the alarms of {}",
+                "this deploy was rolled back. An earlier deploy of {} was interrupted while it monitored its alarms, and its \
+                 changes are still live",
                 list(staged)
             );
-            Some((message, format!("to undo both, run {}", NextCommand::rollback(staged))))
+            Some((message, format!("to undo the earlier deploy too, run {}", NextCommand::rollback(staged))))
         } else {
             None
         };
@@ -130,7 +130,7 @@ impl RollbackReport {
     pub fn hint(&self) -> String {
         self.error.as_ref().map(Cause::to_error).map_or_else(
             || Self::SUCCESS.to_owned(),
-            |error| format!("{}: {}", error.message(), error.hint_text().unwrap_or_default()),
+            |error| format!("{}; {}", error.message(), error.hint_text().unwrap_or_default()),
         )
     }
 }
@@ -155,9 +155,9 @@ mod tests {
         };
         assert_eq!(hint(Outcome::NotStarted, &[]), RollbackReport::SUCCESS);
         assert!(
-            hint(Outcome::DeletesPending, &[]).starts_with("the rollback is not complete in Db (us-east-1):")
+            hint(Outcome::DeletesPending, &[]).starts_with("the rollback is not complete in Db (us-east-1);")
         );
-        assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("an earlier deploy are still live"));
+        assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("its changes are still live"));
     }
 
     #[test]

@@ -80,7 +80,7 @@ impl<'p> Summary<'p> {
             );
         }
         add(
-            "The live settings of these cannot be read, so the import may undo changes that were made by hand",
+            "cdkd cannot read the live settings of these resources, so the import may undo changes that were made by hand",
             effects.unread.iter().map(|logical_id| format!("? {logical_id}")).collect(),
         );
         if plan.imported.iter().any(|resource| import_may_write(&resource.type_name.as_str().into())) {

@@ -75,8 +75,8 @@ impl StackPlan {
         let mut warnings: Vec<String> = self.plan().applies.iter().filter_map(warning).collect();
         if self.record().is_staged() {
             warnings.push(format!(
-                "a rollback after an alarm does not undo the changes that an earlier, unfinished deploy made in {}; to \
-                 undo those, run {}",
+                "an earlier deploy of {} did not finish, and its changes are live. A rollback after an alarm undoes only this \
+                 deploy; to undo the earlier changes, run {}",
                 self.key(),
                 NextCommand::rollback([self.key()])
             ));

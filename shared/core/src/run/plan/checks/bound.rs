@@ -158,7 +158,7 @@ fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddres
 
 fn exceeded(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {
     outdated(&format!(
-        "with the values that are known now, `{address}` {how}, which the approved plan did not show"
+        "some values became known only during the deploy. With them, `{address}` {how}, which the approved plan did not show"
     ))
     .location(&TemplateLocation::stack(plan.key.stack.as_str()).at(address))
 }

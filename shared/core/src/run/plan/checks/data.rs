@@ -47,8 +47,8 @@ impl Loss<'_> {
         }
         if gives_up_store(step) {
             return format!(
-                "the deploy may create `{name}` empty, in place of a stateful resource in another stack, whose data is \
-                 not carried over"
+                "the deploy may create `{name}` empty, in place of a stateful resource in another stack. The data of that resource \
+                 would not be copied"
             );
         }
         if let Some(retained) = &step.leaves_behind {
@@ -63,8 +63,14 @@ impl Loss<'_> {
             );
         }
         if abandons_data(step) {
+            let cause = if step.operation == Operation::Replace && !step.why.is_empty() {
+                format!("because of the change to {}, ", step.why.join(", "))
+            } else {
+                String::new()
+            };
             return format!(
-                "the deploy may give the app an empty {type_name} in place of `{name}`, whose data would stay in AWS, unused"
+                "{cause}the deploy may give the app an empty {type_name} in place of `{name}`. The old resource would stay in AWS \
+                 with its data, unused"
             );
         }
         if !is_destroy && breaks_protection(step) {

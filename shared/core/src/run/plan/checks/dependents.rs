@@ -108,8 +108,8 @@ impl RunPlan<'_> {
                 let deleted = DeletedResources::from_steps(deletes, owner.record());
                 let Some((export, id)) = user.retired_user_of(&deleted) else { continue };
                 let message = format!(
-                    "{} cannot delete a resource that `{id}` of {} refers to. `{id}` has left the app, but stays while \
-                     other stacks import the retired export `{export}`",
+                    "{} cannot delete a resource that `{id}` of {} refers to. `{id}` and its export `{export}` were removed from \
+                     the app, but stay deployed while other stacks import that export",
                     owner.key(),
                     user.key()
                 );
@@ -125,8 +125,8 @@ impl RunPlan<'_> {
         let dependents = self.outside_dependents(stack.key(), edges, &[EdgeKind::Order]);
         (!dependents.is_empty() && stack.may_strand_dependents()).then(|| {
             format!(
-                "these stacks depend on {}, and may still use the old resources that it deletes now: {}; deploy them \
-                 too if they do",
+                "this deploy deletes old resources of {}. These stacks depend on it, and are not part of the deploy: {}. If they \
+                 use those resources, deploy them too",
                 stack.key(),
                 dependents.join(", ")
             )

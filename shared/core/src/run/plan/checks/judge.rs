@@ -210,7 +210,8 @@ impl Judge<'_> {
             let consumers = plan.outside_dependents(key, &self.edges, &[EdgeKind::Import, EdgeKind::Read]);
             warnings.extend((!consumers.is_empty()).then(|| {
                 format!(
-                    "these stacks read from {key}, and get the values of recreated resources only when they are deployed: {}",
+                    "this deploy recreates resources of {key}. These stacks read from it, and keep the old values until you deploy \
+                     them: {}",
                     consumers.join(", ")
                 )
             }));
@@ -447,8 +448,8 @@ fn check_forgetting(plan: &Plan) -> Result<()> {
         |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);
     let Some(step) = plan.steps().find(is_removed) else { return Ok(()) };
     let message = format!(
-        "cdkd cannot stop managing these resources of {}. To do so it redeploys the stack's last successful template, \
-         and that would also delete or replace `{}`",
+        "cdkd cannot stop managing these resources of {}. Releasing a resource redeploys the stack's last successful template, and \
+         that would also delete or replace `{}`",
         plan.key, step.address
     );
     Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))

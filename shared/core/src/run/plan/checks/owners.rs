@@ -115,8 +115,8 @@ fn owned_by_cloudformation_error(key: &RecordKey, shared: &SharedWithCloudFormat
     let message = format!("{key} cannot delete `{physical_id}`, because CloudFormation also manages it");
     let hint = if owner == name.as_str() {
         format!(
-            "if a transfer of the stack between cdkd and CloudFormation was interrupted, finish it with {} to end up in \
-             CloudFormation, or with {} to end up in cdkd",
+            "an adoption or release of the stack may have been interrupted. To leave the stack to CloudFormation, run {}. To let \
+             cdkd manage it, run {}",
             NextCommand::release([key]),
             NextCommand::adopt([key])
         )
@@ -149,12 +149,12 @@ fn imported_resources(stack: &StackPlan) -> Vec<Error> {
     };
     let refusal = |step: &Step| {
         let message = format!(
-            "{} does not expire, because the existing resource `{}` was imported into it, and would be destroyed too",
+            "{} is not destroyed at its expiry, because the existing resource `{}` was imported into it, and would be destroyed too",
             stack.key(),
             step.address
         );
         Error::new(Code::DataLossRefused, message)
-            .hint("destroy the stack yourself, or deploy it with `--expire-in never` to remove the expiry")
+            .hint("to keep the stack, deploy it with `--expire-in never`; otherwise destroy it yourself")
     };
     stack.plan().steps().filter(is_imported).map(refusal).collect()
 }

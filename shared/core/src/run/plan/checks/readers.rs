@@ -418,7 +418,7 @@ impl RunPlan<'_> {
             return Ok(());
         }
         let message = format!(
-            "{key} does not expire while these stacks read from it or depend on it: {}",
+            "{key} is not destroyed at its expiry while these stacks read from it or depend on it: {}",
             abridged(&dependents, NAMED, ", ")
         );
         Err(Error::new(Code::StackHasActiveImportsError, message).hint(format!(
@@ -436,7 +436,7 @@ pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| {
         format!(
-            "these stacks read outputs of {key}, and keep their values: {}; remove these `Fn::GetStackOutput` \
+            "these stacks read outputs of {key}, and keep their values after its destroy: {}. Remove these `Fn::GetStackOutput` \
              references before you deploy them again",
             abridged(&names, NAMED, ", ")
         )

@@ -38,15 +38,15 @@ impl StrandedSnapshot<'_> {
     fn message(&self) -> String {
         let Self { snapshot, source, deleted: (owner, id) } = self;
         format!(
-            "{owner} would delete `{id}`, but `{}` of {} still refers to it: that version or deployment has an earlier \
-             configuration of `{}`",
+            "{owner} would delete `{id}`, but `{}` of {} still refers to it. That Lambda version or API deployment is a snapshot \
+             of an earlier configuration of `{}`",
             snapshot.id, snapshot.key, source.id
         )
     }
 
     fn hint(&self) -> String {
         format!(
-            "add `--recreate {}.{}` to create it again with the current configuration",
+            "add `--recreate {}.{}` to take a new snapshot of the current configuration",
             self.snapshot.key.stack, self.snapshot.id
         )
     }

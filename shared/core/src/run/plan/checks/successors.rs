@@ -140,7 +140,7 @@ impl StackPlan {
     pub(super) fn warnings_of_empty_successors(&self) -> Vec<String> {
         let warning = |step: &Step| {
             format!(
-                "`{}` of `{}` stays in AWS with its data, and the app gets an empty {}; the data is not copied",
+                "`{}` (`{}`) leaves the stack, and stays in AWS with its data. The app gets an empty {}; the data is not copied",
                 step.identifier.as_ref().unwrap_or(PhysicalId::unknown()),
                 step.address,
                 step.type_name

@@ -206,7 +206,8 @@ impl UnplannedStack {
                     .or(has_output.then(|| "the template has an output with the same name".to_owned()))
                 {
                     let message = format!(
-                        "{key} cannot keep the export `{name}` for {importers} after it has left the app, because {obstacle}"
+                        "the export `{name}` was removed from the app, but is still imported by {importers}. {key} cannot keep the \
+                         export, because {obstacle}"
                     );
                     return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
                         "give the new resource or output another logical id, or wait until these stacks no longer import the export",
@@ -215,8 +216,8 @@ impl UnplannedStack {
 
                 plan.warnings
                     .push(format!(
-                        "the export `{name}` of {key} is retired, and stays for {importers}; a deploy removes it once \
-                         no stack imports it"));
+                        "the export `{name}` of {key} is retired: the app no longer has it, but it stays for {importers}; a deploy \
+                         removes it once no stack imports it"));
                 plan.retired.insert(name.clone(), ids);
             }
         }
@@ -227,8 +228,8 @@ impl UnplannedStack {
             .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| path.join(own.as_str())));
         if let Some(address) = to_forget.into_iter().find(|address| kept.contains(address)) {
             let message = format!(
-                "cdkd cannot stop managing `{address}` of {key}, because an export that has left the app still refers \
-                 to it, and other stacks import that export"
+                "cdkd cannot stop managing `{address}` of {key}, because an export still refers to it. That export was removed \
+                 from the app, but other stacks still import it"
             );
             return Err(Error::new(Code::StackHasActiveImportsError, message)
                 .hint("first remove the import from the stacks that use the export, and deploy them"));
@@ -237,7 +238,7 @@ impl UnplannedStack {
         if !kept.is_empty() {
             let kept = kept.join(", ");
             plan.warnings.push(format!(
-                "retired exports of {key} keep {kept} deployed: the exports have left the app, but other stacks still \
+                "retired exports of {key} keep {kept} deployed. The exports were removed from the app, but other stacks still \
                  import them. Once no stack does, the next deploy removes the exports and these resources"
             ));
         }
@@ -308,8 +309,8 @@ impl UnplannedStack {
             let producer = &found.producer;
             let message =
                 format!(
-                    "{key} cannot add an import of `{name}`, because {producer} has retired that export: it has left \
-                     the app, and stays only for the stacks that already import it");
+                    "{key} cannot add an import of `{name}`, because {producer} has retired that export. It was removed from the \
+                     app, and stays only for the stacks that already import it");
             Error::new(Code::ExportNotFound, message)
                 .hint("import another export, or add this one to the app again")
                 .detail("export", name.as_str())
