@@ -90,8 +90,8 @@ async fn read_adopted_stacks(
     let (stacks, adoption) = adoption::read_stacks(invocation, run, input, &region).await?;
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
         let response = without_stacks(vec![
-            "cdkd already manages these stacks, but their adoption was interrupted. This run finishes it, and only removes them \
-             from CloudFormation"
+            "cdkd already manages these stacks, but an earlier adoption was interrupted. This run finishes it, and only removes \
+             them from CloudFormation"
                 .to_owned(),
         ]);
         let cloudformation_stacks = adoption.cloudformation_stacks;

@@ -84,7 +84,7 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     run("outputs Dev/Api --env --prefix APP_").shows(r#"export APP_PATH='a'"$(printf '\033')"'b'"#);
     run("drift Dev/* --fail").shows("");
     run("release Dev/Api --dry-run").shows("Dev-Api");
-    run("deploy --express").refuses("cdkd has one way to deploy");
+    run("deploy --express").refuses("has no separate fast mode");
     run("help").shows("publish-assets");
     run("state info").shows("cdkd-state-");
     run("destroy Dev* -f").refuses("StackNotFound");

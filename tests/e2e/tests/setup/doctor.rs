@@ -36,7 +36,10 @@ fn upkeep_that_cannot_work_and_a_rule_without_effect_are_problems() {
     let world = World::start(Options::default().parameter("NamedDataLossStacks", "Prod/*"));
     let api = world.aws.api();
     let findings = run(api, &["doctor"]).result;
-    assert!(findings.contains("!!  `Prod/*` in NamedDataLossStacks"), "{findings}");
+    assert!(
+        findings.contains("!!  `Prod/*` in the installation's parameter NamedDataLossStacks"),
+        "{findings}"
+    );
     run_hinted(api, &findings, "cdkdctl install").shows("is installed");
     let installation = api.query(Query::CloudFormation, "DescribeStacks", &[("StackName", "cdkd")]).unwrap();
     assert!(format!("{installation:?}").contains("Prod-*"));

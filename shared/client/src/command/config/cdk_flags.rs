@@ -61,18 +61,24 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
     ),
     ("--exclusively --strict --ignore-errors --staging --watch", "synth", Use::PassedOn),
     ("--force", "rollback", Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN }),
-    ("--region", "doctor", Use::Refused { unless: "", instead: Text("set `AWS_REGION`") }),
+    (
+        "--region",
+        "doctor",
+        Use::Refused { unless: "", instead: Text("set the environment variable `AWS_REGION` instead") },
+    ),
     (
         "--rollback",
         "import",
-        Use::Refused { unless: "true", instead: Text("a failed import is always rolled back") },
+        Use::Refused { unless: "true", instead: Text("leave it out; a failed import is always rolled back") },
     ),
     (
         "--action --type --rollback-buffer-days --created-buffer-days",
         "gc",
         Use::Refused {
             unless: "full all",
-            instead: Text("it cleans the storage of cdkd, and has `--dry-run` and `--older-than`"),
+            instead: Text(
+                "`gc` deletes unused assets from cdkd's own bucket and repository; use `--dry-run` and `--older-than`",
+            ),
         },
     ),
     (
@@ -84,7 +90,10 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
         Use::Refused {
             unless: "",
             instead: WithCommand(|| {
-                format!("it only creates storage; {} sets up roles and trust", NextCommand::install())
+                format!(
+                    "`bootstrap` only creates a bucket and a repository for assets; {} sets up roles and trust",
+                    NextCommand::install()
+                )
             }),
         },
     ),
@@ -96,7 +105,7 @@ const OF_NETWORK: [(&str, &[&str]); 2] =
 
 const NO_CHANGE_SETS: Advice = WithCommand(|| {
     format!(
-        "there are no change sets: {} saves a plan, and prints the command that executes it",
+        "cdkd uses no change sets; {} saves a plan instead, and prints the command that executes it",
         NextCommand::plan()
     )
 });
@@ -113,12 +122,17 @@ const RELEASE_RESOURCE: Advice = WithCommand(|| {
 /// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
 /// do instead. Keys that only matter for `cdk synth` are not listed, because that reads them itself.
 const REFUSED: &[(&str, &str, &str, Advice)] = &[
-    ("--ignore-errors", "false", "", Text("correct the errors, or name only the stacks that have none")),
+    (
+        "--ignore-errors",
+        "false",
+        "",
+        Text("fix the errors that the app reports, or name only the stacks without errors"),
+    ),
     (
         "--staging",
         "true",
         "",
-        Text("leave it out: the assets have to be in the assembly, because cdkd publishes them from there"),
+        Text("leave it out; cdkd can publish assets only if they are staged in `cdk.out`"),
     ),
     ("--proxy", "", "proxy", Text("set `HTTPS_PROXY`")),
     ("--ca-bundle-path", "", "caBundlePath", Text("set `AWS_CA_BUNDLE`")),
@@ -126,7 +140,10 @@ const REFUSED: &[(&str, &str, &str, Advice)] = &[
         "-r",
         "",
         "roleArn",
-        Text("cdkd creates resources with its own role; `--role-arn` assumes a role to start the run"),
+        Text(
+            "leave it out; cdkd creates resources with its own role, `cdkd-exec`. To assume a role for \
+             calling cdkd, use `--role-arn`",
+        ),
     ),
     ("--execute", "true", "", NO_CHANGE_SETS),
     ("--method -m", "direct change-set auto template", "", NO_CHANGE_SETS),
@@ -146,7 +163,7 @@ const REFUSED: &[(&str, &str, &str, Advice)] = &[
         "--express",
         "false",
         "hotswap",
-        Text("deploy without it: cdkd has one way to deploy, which keeps its state accurate"),
+        Text("deploy without it; cdkd already calls the services directly, and has no separate fast mode"),
     ),
     ("--orphan", "", "", RELEASE_RESOURCE),
     (
@@ -165,9 +182,11 @@ const REFUSED: &[(&str, &str, &str, Advice)] = &[
         "--template",
         "",
         "",
-        Text("a plan compares with what is deployed; use `cdk diff --template` for two files"),
+        Text(
+            "cdkd always compares the app with the deployed stack; to compare it with a file, use `cdk diff --template`",
+        ),
     ),
-    ("", "", "deploy diff destroy", Text("give the flags on the command line")),
+    ("", "", "deploy diff destroy", Text("pass these options as flags on the command line")),
 ];
 
 /// The commands of CDK that `cdkdctl` does not have, and what to do instead.
@@ -202,7 +221,7 @@ const COMMANDS: &[(&str, Advice)] = &[
         "diagnose",
         WithCommand(|| {
             format!(
-                "{} lists the runs, and {} says how to see why one failed",
+                "{} lists the recent deploys; to see why one failed, use `logs` (see {})",
                 NextCommand::runs(),
                 NextCommand::help("logs")
             )
@@ -212,7 +231,7 @@ const COMMANDS: &[(&str, Advice)] = &[
         "migrate",
         WithCommand(|| {
             format!(
-                "run it with `cdk` to write the app, and take over its stacks with {}",
+                "run it with `cdk` to generate the app, and then move its stacks from CloudFormation to cdkd with {}",
                 NextCommand::adopt([])
             )
         }),
@@ -244,7 +263,7 @@ pub fn use_of(flag: &str, command: &str) -> Option<Use> {
 pub fn check_connection(settings: &Settings) -> Result<()> {
     let refused = |setting: &str, instead: &str| {
         Error::with_code(Code::InvalidInput, format!("cdkdctl does not use {setting}"))
-            .hint(format!("set `{instead}` too"))
+            .hint(format!("set the environment variable `{instead}` too"))
     };
 
     for (key, variables) in OF_NETWORK {
@@ -282,7 +301,7 @@ pub fn malformed_settings(settings: &Settings) -> Vec<String> {
     let mut sentences = Vec::new();
     for (key, is_valid, form) in forms {
         if settings.has(key) && !is_valid {
-            sentences.push(format!("the setting `{key}` has no effect, as in CDK, because it is not {form}"));
+            sentences.push(format!("the setting `{key}` has no effect, as in CDK, because it is not {form}; correct it in `cdk.json`"));
         }
     }
     sentences

@@ -252,7 +252,8 @@ impl<'c> CommandLine<'c> {
             let value = flag.value.clone().or_else(next).ok_or_else(|| format!("`{name}` needs a value"))?;
             (value.clone(), format!("{name}={value}"))
         } else {
-            let is_on = flag.is_on(rest).ok_or_else(|| format!("`{name}` is either true or false"))?;
+            let is_on =
+                flag.is_on(rest).ok_or_else(|| format!("the value of `{name}` must be true or false"))?;
             (is_on.to_string(), format!("{name}={is_on}"))
         };
         match usage {
@@ -341,11 +342,11 @@ mod tests {
     #[test]
     fn flags_that_would_change_the_result_are_refused_with_a_way_out() {
         let table = [
-            ("deploy --no-execute", "no `--no-execute`: there are no change sets"),
+            ("deploy --no-execute", "no `--no-execute`: cdkd uses no change sets"),
             ("deploy --execute false", "no `--execute=false`"),
             ("deploy -m prepare-change-set", "no `-m=prepare-change-set`"),
             ("deploy --revertDrift", "cdkdctl drift --revert"),
-            ("deploy --no-staging", "have to be in the assembly"),
+            ("deploy --no-staging", "only if they are staged in `cdk.out`"),
             ("deploy --progress", "needs a value"),
             ("deploy --dry-run=maybe", "unexpected value"),
             ("runs --region eu-west-1", "unexpected argument"),

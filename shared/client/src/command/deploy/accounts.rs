@@ -63,8 +63,8 @@ impl Installations {
                 home.region
             );
             Error::with_code(Code::WrongAccount, message).hint(format!(
-                "run {} in that account, with the accounts that it trusts already, and allow `sts:AssumeRole` for its roles in this account; or name only stacks of \
-                 this account, with `--exclusively`",
+                "run {} in that account (also list the accounts that it already trusts), and give yourself `sts:AssumeRole` on its \
+                 cdkd roles. To skip that account, name only stacks of this account, with `--exclusively`",
                 NextCommand::install_with_trust(&home.account)
             ))
         });

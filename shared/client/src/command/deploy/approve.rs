@@ -135,8 +135,12 @@ impl Approver {
             show();
             let message = format!("the deploy needs an approval, because {reason}");
             let hint = match planned.plan_id().map(|id| NextCommand::deploy().with_plan(id)) {
-                Some(deploy) => format!("there is no terminal to prompt on: run {deploy}, or add `--yes`"),
-                None => "there is no terminal to prompt on: add `--yes`".to_owned(),
+                Some(deploy) => format!(
+                    "there is no terminal to prompt on; to approve the plan above, run {deploy}, or add `--yes`"
+                ),
+                None => {
+                    "there is no terminal to prompt on; to approve the plan above, add `--yes`".to_owned()
+                }
             };
             return Err(Error::with_code(Code::ApprovalRequired, message).hint(hint));
         }

@@ -295,7 +295,7 @@ impl Rollback {
             return error;
         }
         error.hint(format!(
-            "to roll back to another deploy, find its run with {}, and give it to `--to`",
+            "to roll back to another deploy, find its run id with {}, and pass that id to `--to`",
             NextCommand::history([])
         ))
     }

@@ -178,7 +178,7 @@ fn named_or_only(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<
     if top_level.len() != 1 || app.is_whole_stage {
         return Err(Error::with_code(Code::InvalidInput, "specify which stacks of the app to use").hint(
             format!(
-                "{} shows their names, and `--all` selects all",
+                "name them in the command, or add `--all`; {} shows their names",
                 config.with_same_app(NextCommand::list())
             ),
         ));

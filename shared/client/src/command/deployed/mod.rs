@@ -252,7 +252,7 @@ impl Deployed<'_> {
             let deploy = self.config.with_same_app(NextCommand::deploy()).with_app_arguments(stacks);
             return Err(Error::with_code(
                 Code::CannotAdopt,
-                "CloudFormation has none of these stacks of the app",
+                "there is nothing to adopt: CloudFormation has none of these stacks of the app",
             )
             .hint(format!("to create them, run {deploy}")));
         }

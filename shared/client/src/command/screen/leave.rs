@@ -101,11 +101,12 @@ pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -
 async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal: &Terminal) -> Result<()> {
     let name = show::short(execution_name(execution));
     let goes_on = || {
-        Error::with_code(Code::StillRunning, "the run continues").hint(format!(
-            "{} shows its progress again, and {} cancels it",
-            NextCommand::logs(name),
-            NextCommand::cancel(name)
-        ))
+        Error::with_code(Code::StillRunning, "cdkdctl has stopped waiting, but the run continues in AWS")
+            .hint(format!(
+                "{} shows its progress again, and {} cancels it",
+                NextCommand::logs(name),
+                NextCommand::cancel(name)
+            ))
     };
     if !std::io::stdin().is_terminal() {
         return Err(goes_on());

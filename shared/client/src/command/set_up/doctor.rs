@@ -98,10 +98,12 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
     // The caller may lack the permissions for these, and an earlier installation may not know them.
     findings.extend(or_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
     findings.extend(
-        or_note(lost, "lost state records", terminal).iter().map(|lost| Finding::problem(lost.text())),
+        or_note(lost, "stacks whose state file was deleted or damaged", terminal)
+            .iter()
+            .map(|lost| Finding::problem(lost.text())),
     );
-    findings.extend(or_note(twins, "copies of stacks in CloudFormation", terminal));
-    findings.extend(or_note(scrub, "failed scrubs", terminal));
+    findings.extend(or_note(twins, "stacks that exist both in cdkd and in CloudFormation", terminal));
+    findings.extend(or_note(scrub, "failed scans for secrets", terminal));
     findings.extend(
         or_note(index, "problems of the queue `cdkd-index-events`", terminal)
             .map(|why| Finding::problem(format!("nothing reads the queue `cdkd-index-events`: {why}"))),
@@ -172,8 +174,8 @@ fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
 
         for pattern in patterns.iter().filter(|pattern| !can_match_stack(pattern)) {
             findings.push(Finding::problem(format!(
-                "`{}` in {rule} can match no stack: rules take the names of stacks in AWS, such as `Prod-*` for the stage `Prod`; \
-                 {remedy}",
+                "`{}` in the installation's parameter {rule} can match no stack: it takes stack names and not construct \
+                 paths, such as `Prod-*` for the stage `Prod`; {remedy}",
                 one_line(pattern)
             )));
         }
@@ -198,7 +200,7 @@ fn expiry_finding(stack: &ExpiredStack) -> Finding {
 fn check_stack(installation: Option<&Installation>) -> Finding {
     let Some(found) = installation else {
         return Finding::problem(format!(
-            "cdkd is not installed there: run {}, or set `AWS_REGION`",
+            "cdkd is not installed in this account and region: run {}, or set `AWS_REGION` to the region where it is installed",
             NextCommand::install()
         ));
     };
@@ -226,13 +228,13 @@ fn check_version(version: &str, commit: Option<&str>) -> Finding {
 fn check_info(
     StorageInfo { version, commit, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
 ) -> Vec<Finding> {
-    let records = format!("`{state_bucket}` has the state records of {}", several(stacks, "stack"));
+    let records = format!("the bucket `{state_bucket}` has the state of {}", several(stacks, "stack"));
     let mut findings = vec![check_version(&version, commit.as_deref()), Finding::healthy(records)];
 
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");
         findings.push(Finding::problem(format!(
-            "these state records cannot be read: {names}; {} says how to repair a damaged one",
+            "these state files of stacks cannot be read: {names}; {} says how to repair a damaged one",
             NextCommand::status()
         )));
     }
@@ -242,7 +244,9 @@ fn check_info(
             Some(error) => Finding::problem(format!("{storage}: {}", error.message)),
             None if [asset_bucket_exists, container_repo_exists].contains(&Some(false)) => {
                 let remedy = format!("{} creates it again", NextCommand::bootstrap(Some(region.as_str())));
-                Finding::problem(format!("{storage}: it was deleted; {remedy}"))
+                Finding::problem(format!(
+                    "{storage}: its bucket or its image repository was deleted; {remedy}"
+                ))
             }
             None => Finding::healthy(storage),
         });
@@ -263,7 +267,7 @@ mod tests {
 
         assert_eq!(findings.len(), 1);
         assert!(
-            findings[0].message.starts_with("`Prod/*` in NamedDataLossStacks"),
+            findings[0].message.starts_with("`Prod/*` in the installation's parameter NamedDataLossStacks"),
             "{}",
             findings[0].message
         );

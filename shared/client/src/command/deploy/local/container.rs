@@ -60,8 +60,9 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
         }
         ImageSource::Executable(_) => Err(Error::with_code(
             Code::UnsupportedAsset,
-            "the image asset is built by a custom command, which is not supported on this machine",
-        )),
+            "the image asset is built by a custom command, which `local` does not support",
+        )
+        .hint("build the image yourself, and run it with `docker run`")),
     }
 }
 

@@ -197,7 +197,8 @@ impl RunPlan<'_> {
         }
         if step.operation == Operation::Replace && abandons_data(step) {
             return Some(format!(
-                "to get the stateful resource of an earlier deploy back, roll back to that deploy, which {} lists; otherwise ",
+                "to keep using the current resource, undo that change. If you meant to return to the resource of an earlier \
+                 deploy, roll back to that deploy, which {} lists. Otherwise ",
                 NextCommand::history([key])
             ));
         }
