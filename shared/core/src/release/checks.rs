@@ -1,5 +1,9 @@
-//! Checks that the revision of a stack says all that its records have. CloudFormation gets only the revision, and would drop or create
-//! whatever differs.
+//! The checks that refuse a release, which hands a stack from cdkd back to CloudFormation. `cdkdctl release` runs
+//! them before it changes anything.
+//!
+//! CloudFormation gets only the stack's *revision*: the templates and settings of its last successful deploy. It
+//! would drop or create whatever differs between the revision and the state records, so the two must agree. Other
+//! checks protect the resources that CloudFormation cannot import and has to create again.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +27,7 @@ use crate::text::quoted;
 use crate::value::MASK;
 use crate::{json, schema};
 
-/// The detail of an obstacle that has the flag by which the user can accept it.
+/// The name of the error detail that holds the flag with which the user can accept an obstacle.
 pub const ACCEPTED_BY: &str = "acceptedBy";
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
@@ -43,6 +47,7 @@ pub fn check_releasable(
                     format!("{} cannot go back to CloudFormation, because {why}", path.record_key(root));
                 Err(Error::new(Code::CannotRelease, message).hint(hint))
             };
+
             if let Some(name) = record.retired_exports().keys().next() {
                 return refuse(
                     format!(
@@ -53,6 +58,7 @@ pub fn check_releasable(
                      stack, and release again",
                 );
             }
+
             let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
             if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
                 return refuse(
@@ -60,7 +66,8 @@ pub fn check_releasable(
                     "deploy the app first, which finishes the move; then release again",
                 );
             }
-            if let Some((address, property)) = fixed_by_kept_attribute(record) {
+
+            if let Some((address, property)) = create_only_property_from_store(record) {
                 return refuse(
                     format!(
                         "CloudFormation might replace `{address}`: its {property} comes from a secret attribute of \
@@ -69,6 +76,7 @@ pub fn check_releasable(
                     "set that property to its current value in the app, deploy, and release again",
                 );
             }
+
             let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
             let difference = match revision.templates.get(path) {
                 Some(template) => difference(record, template, is_left_over),
@@ -77,7 +85,8 @@ pub fn check_releasable(
             if let Some(why) = difference {
                 return refuse(why, "deploy the app with cdkd until a deploy succeeds. Then release again");
             }
-            // A macro may add any export, so the template alone does not tell.
+
+            // A macro may add any export, so the template alone does not show that an export was removed.
             if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
                 return refuse(
                     format!("its template no longer has the export `{name}`, which would be removed"),
@@ -89,18 +98,20 @@ pub fn check_releasable(
     Ok(())
 }
 
-/// Refuses a stack that has an earlier value of an import. CloudFormation would give it the current one after cdkd has forgotten it,
-/// and so change or replace resources without a plan. `exports` are those of the stacks from which it imports.
+/// Refuses a stack that still uses an outdated value of an import.
+///
+/// After the release, CloudFormation would give the stack the current value, and so change or replace resources
+/// without a plan. `exports` has the current exports of the stacks from which this stack imports.
 ///
 /// # Errors
 /// Returns `CannotRelease`.
 pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
     let is_old = |(name, values): &(String, Vec<Provenance>)| {
-        exports.get(name).is_some_and(|now| {
+        exports.get(name).is_some_and(|current| {
             values
                 .iter()
                 .filter_map(|held| held.value.as_ref())
-                .any(|held_digest| *held_digest != digest(now))
+                .any(|held_digest| *held_digest != digest(current))
         })
     };
     let Some((name, _)) = holds::on_record(record).into_iter().find(is_old) else { return Ok(()) };
@@ -111,8 +122,10 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
     Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first, and release again"))
 }
 
-/// Returns why custom resources may not be created a second time: the handler is known to do harm, or its value
-/// [names another resource or is a secret](drawn_names). `accepted` has the names of those for which the user has accepted it.
+/// Returns an error for each custom resource that must not be created a second time, because its handler is known to
+/// do harm, or because its value [names another resource or is a secret](drawn_names).
+///
+/// `accepted` names the resources whose second create the user has accepted with `--recreate`.
 pub fn obstacles_of_handlers(
     stacks: &[(&HandBack, Record)],
     foreign_reads: &[ForeignRead],
@@ -123,14 +136,15 @@ pub fn obstacles_of_handlers(
     let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
     let templates = names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
 
-    // This returns a resource, and whether CloudFormation makes it anew.
-    let find = |stack: &str, logical_id: &str| {
+    // Returns the state of a resource, and whether CloudFormation creates the resource again.
+    let find_resource = |stack: &str, logical_id: &str| {
         let (plan, record) = stacks.iter().find(|(plan, _)| plan.key.stack.as_str() == stack)?;
         Some((record.view(logical_id)?, plan.anew.iter().any(|(anew, _)| anew == logical_id)))
     };
-    let stays = |stack: &str, logical_id: &str| find(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
+    let stays =
+        |stack: &str, logical_id: &str| find_resource(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
 
-    let drawn = drawn_names::find(&templates, foreign_reads, &stays);
+    let drawn_values = drawn_names::find(&templates, foreign_reads, &stays);
 
     let mut errors = Vec::new();
     for (plan, record) in stacks {
@@ -156,25 +170,30 @@ pub fn obstacles_of_handlers(
                 );
             }
 
-            let is_own = |name: &&DrawnName| {
+            let is_from_resource = |name: &&DrawnName| {
                 name.source.stack == plan.key.stack.as_str() && name.source.logical_id == resource.logical_id
             };
-            let refusals =
-                drawn.iter().filter(is_own).filter_map(|name| refusal_of_drawn_name(name, state, &accept));
+            let refusals = drawn_values
+                .iter()
+                .filter(is_from_resource)
+                .filter_map(|name| refusal_of_drawn_name(name, state, &accept));
             errors.extend(refusals.map(|error| error.detail(ACCEPTED_BY, flag.as_str())));
         }
     }
     errors
 }
 
-/// Refuses to give servers other user data, unless that is `accepted`. The old one cannot stay, because a new server would ask a
-/// single-resource stack that is gone for its configuration.
+/// Returns an error for each resource whose servers would get different user data, unless `accepted` names it.
+///
+/// The old user data cannot stay. It names a *single-resource stack*, a CloudFormation stack through which cdkd
+/// manages one resource. The release deletes that stack, so a new server could not get its configuration from it.
 pub fn obstacles_of_servers(plan: &HandBack, accepted: &[String]) -> Vec<Error> {
     let mut errors = Vec::new();
     for resource in plan.recreated_servers() {
         if accepted.iter().any(|name| resource.is_called(name)) {
             continue;
         }
+
         let message = format!(
             "the servers of `{}` would get different user data after the release, because the stack name in it \
              changes. AWS may then replace or restart them",
@@ -187,8 +206,9 @@ pub fn obstacles_of_servers(plan: &HandBack, accepted: &[String]) -> Vec<Error> 
     errors
 }
 
-/// Returns `None` if the handler has only repeated one of its properties.
-fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, other_way: &str) -> Option<Error> {
+/// Returns the error for a *drawn name*: a value that a handler has generated, and may generate differently in a
+/// second create. Returns `None` if the handler has only repeated one of its properties.
+fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hint: &str) -> Option<Error> {
     let DrawnName { source: Source { stack, logical_id, attribute }, consequence, is_secret } = name;
     let (expression, value) = match attribute {
         Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
@@ -209,27 +229,31 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, other_way: &st
         _ => "the current value, or a reference to a secret that contains it,".to_owned(),
     };
     let hint = format!(
-        "write {literal} into the app in the place of `{expression}`, and deploy that first; or {other_way}"
+        "write {literal} into the app in the place of `{expression}`, and deploy that first; or {alternative_hint}"
     );
     Some(Error::new(Code::CannotRelease, message).hint(hint))
 }
 
-/// Returns a create-only property that CloudFormation would import as a reference to an attribute store, and then take for changed.
-fn fixed_by_kept_attribute(record: &Record) -> Option<(&ResourceAddress, String)> {
-    let is_kept = |value: &Value| json::strings(value).any(|text| attribute_store::named_in(text).is_some());
+/// Returns a create-only property that refers to an attribute store, where cdkd keeps secret attributes.
+/// CloudFormation would import the reference, and then see the property as changed.
+fn create_only_property_from_store(record: &Record) -> Option<(&ResourceAddress, String)> {
+    let refers_to_store =
+        |value: &Value| json::strings(value).any(|text| attribute_store::named_in(text).is_some());
 
     record.resource_states().find_map(|(logical_id, state)| {
         let schema = schema::lookup(state.type_name())?;
-        let mut fixed = schema.create_only.iter().chain(&schema.conditional_create_only);
+        let mut create_only_paths = schema.create_only.iter().chain(&schema.conditional_create_only);
         Some((
             logical_id,
-            fixed.find(|path| path.first(state.properties()).is_some_and(is_kept))?.to_string(),
+            create_only_paths
+                .find(|path| path.first(state.properties()).is_some_and(refers_to_store))?
+                .to_string(),
         ))
     })
 }
 
-/// Describes a resource or an export that only one of the record and the template has. The template is not evaluated, so what
-/// depends on a condition or a transform passes.
+/// Describes a resource or an export that is in the record but not in the template, or the reverse. The template is
+/// not evaluated, so differences that depend on a condition or a transform are accepted.
 fn difference(
     record: &Record,
     template: &Value,
@@ -247,32 +271,36 @@ fn difference(
              template of the last successful deploy, which does not have this resource"
         ));
     }
+
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
             && Taint::from_state(old).is_none()
             && !is_left_over(&address.all_pending_deletes())
     });
+
     if let Some((address, _)) = replaced.next() {
         return Some(format!("a failed or unfinished deploy replaced `{address}`"));
     }
+
     if let Some(address) = required_resources(template).find(|address| record.view(address).is_none()) {
         return Some(format!(
             "`{address}` has left the stack since the last successful deploy. CloudFormation would get the \
              template of that deploy, and create the resource again"
         ));
     }
+
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
     let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
-    let computed = names.iter().filter(|name| !name.is_string()).count();
+    let computed_count = names.iter().filter(|name| !name.is_string()).count();
     let exports = record.exported_names();
-    let others: Vec<&ExportName> =
+    let unlisted: Vec<&ExportName> =
         exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
-    (!has_transform && others.len() > computed).then(|| {
-        let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
+    (!has_transform && unlisted.len() > computed_count).then(|| {
+        let unlisted: Vec<String> = unlisted.iter().map(|name| format!("`{name}`")).collect();
         format!(
             "the stack has exports that the template of its last successful deploy lacks. CloudFormation \
              would remove some of these: {}",
-            others.join(", ")
+            unlisted.join(", ")
         )
     })
 }

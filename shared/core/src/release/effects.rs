@@ -1,4 +1,8 @@
-//! What a release does besides importing resources as the app has them. Its dry run and its question say that.
+//! The side effects of a release, which hands a stack from cdkd back to CloudFormation.
+//!
+//! One example is a setting that somebody has changed in the console, and that the release keeps or resets. The
+//! planning of the release stores these effects in the metadata of the import template. `cdkdctl release` shows them
+//! in its dry run and before it asks for confirmation.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -6,13 +10,13 @@ use serde_json::{Value, json};
 use crate::stack_plan::live::compare::Difference;
 use crate::text::{clipped, one_line};
 
-/// The metadata of the template for the import that has the [`Effects`].
+/// The key of the [`Effects`] in the metadata of the import template.
 const EFFECTS: &str = "cdkd:effects";
 
-/// How many letters of a live value are shown.
+/// How many characters of a live value are shown.
 const LONGEST_VALUE: usize = 80;
 
-/// A setting that AWS has with another value than the app.
+/// A setting whose value in AWS differs from its value in the app.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LiveSetting {
@@ -39,14 +43,15 @@ pub struct Effects {
     pub live_settings: Vec<LiveSetting>,
     /// The logical ids of the resources that Cloud Control could not read. The import may write their recorded properties.
     pub unread: Vec<String>,
-    /// The properties that get another `AWS::StackId`, each with its logical id.
+    /// The properties whose value changes with the new `AWS::StackId`, as `LogicalId.Property`.
     pub new_stack_id: Vec<String>,
-    /// The logical ids of the instances, groups and launch templates whose user data names a single-resource stack until the release.
+    /// The logical ids of the instances, groups and launch templates whose user data changes. Until the release, the
+    /// user data names a single-resource stack (a CloudFormation stack through which cdkd manages one resource).
     pub new_user_data: Vec<String>,
 }
 
 impl Effects {
-    /// Reads them from the template of an import.
+    /// Reads the effects from the metadata of an import template.
     pub fn from_template(template: &Value) -> Self {
         Self::deserialize(&template["Metadata"][EFFECTS]).unwrap_or_default()
     }

@@ -1,4 +1,7 @@
-//! Keeps the documents of a release within the limits of CloudFormation.
+//! Keeps the templates of a release (the hand-back of a stack to CloudFormation) within CloudFormation's quotas.
+//!
+//! The import template carries the app's whole template in its metadata, so the planning of a release compresses that
+//! part if it is large. It refuses a template that is still too large before cdkd gives up the stack.
 //!
 //! Source: AWS CloudFormation User Guide, "Quotas".
 
@@ -17,12 +20,13 @@ use crate::template::for_cloudformation::in_ascii;
 /// How many bytes a template may have.
 const LONGEST_TEMPLATE: usize = 1_000_000;
 
-/// Whether a template should be [packed](pack). It may still get the content of a proxy stack.
+/// Whether a template should be [packed](pack). The threshold is half the limit, because the content of a proxy stack
+/// (which shows cdkd's exports to CloudFormation) may be added later.
 pub(crate) fn is_large(template: &Value) -> bool {
     in_ascii(template).len() > LONGEST_TEMPLATE / 2
 }
 
-/// Returns a value as a compressed text.
+/// Returns a value as a string: its JSON, deflated and encoded in Base64.
 pub fn pack(value: &Value) -> Value {
     let mut packed = Vec::new();
     match DeflateEncoder::new(value.to_string().as_bytes(), Compression::default()).read_to_end(&mut packed) {
@@ -31,7 +35,7 @@ pub fn pack(value: &Value) -> Value {
     }
 }
 
-/// Returns the value that [`pack`] has got. One that is no text stays as it is.
+/// Reverses [`pack`]. A value that is not a string was not packed, and is returned unchanged.
 pub fn unpack(value: &Value) -> Option<Value> {
     let Some(text) = value.as_str() else { return Some(value.clone()) };
 
@@ -55,11 +59,11 @@ pub(crate) fn check_length(key: &RecordKey, template: &Value) -> Result<()> {
 
 /// Refuses a template with more entries in a section than CloudFormation takes.
 pub(crate) fn check_counts(key: &RecordKey, template: &Value) -> Result<()> {
-    for (section, most) in [("Resources", 500), ("Outputs", 200), ("Parameters", 200), ("Mappings", 200)] {
+    for (section, limit) in [("Resources", 500), ("Outputs", 200), ("Parameters", 200), ("Mappings", 200)] {
         let count = template[section].as_object().map_or(0, serde_json::Map::len);
-        if count > most {
+        if count > limit {
             let message =
-                format!("{key} has {count} entries in `{section}`, and CloudFormation takes at most {most}");
+                format!("{key} has {count} entries in `{section}`, and CloudFormation takes at most {limit}");
             return Err(
                 Error::new(Code::CannotRelease, message).hint("move some of them to another stack first")
             );

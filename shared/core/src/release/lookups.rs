@@ -1,7 +1,9 @@
-//! Keeps the deployed values that have come from Parameter Store, such as the latest image of a server.
+//! Pins the values that came from SSM Parameter Store, such as the latest AMI of a server, when a stack is released
+//! from cdkd to CloudFormation.
 //!
-//! CloudFormation would read them again in the last update of a release, and change or replace resources that no dry run has named.
-//! The next `cdk deploy` brings the references back.
+//! CloudFormation would read the parameters again in the last update of the release, and change or replace resources
+//! that no dry run has named. So the release writes the deployed values into the template as literals. The next
+//! `cdk deploy` brings the references back.
 
 use serde_json::{Map, Value, json};
 
@@ -20,7 +22,8 @@ fn fetched_parameters(template: &Value) -> impl Iterator<Item = (&String, &Value
 }
 
 impl Deployed {
-    /// Returns the names that Parameter Store has to have. CloudFormation reads them even if nothing uses their values.
+    /// Returns the names that must exist in Parameter Store. CloudFormation reads them even if nothing uses their
+    /// values.
     pub fn names_in_parameter_store(&self) -> Vec<String> {
         let given = self.parameter_texts();
         let mut names = Vec::new();
@@ -37,15 +40,15 @@ impl Deployed {
     }
 }
 
-/// Writes what is on record into a template, in the place of the expressions that depend on Parameter Store. A record does not have
-/// the values of the parameters themselves.
+/// Replaces each expression that depends on Parameter Store with its value from the state record. Whole expressions
+/// are replaced, because the record does not have the values of the parameters themselves.
 pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
-    let has_own_user_data = record
+    let user_data_names_stack = record
         .resource_states()
         .any(|(_, state)| known_name(state.type_name(), state.properties()).is_some());
-    let mut lookups = Lookups { reads: vec!["{{resolve:ssm:".to_owned()], has_own_user_data };
+    let mut lookups = LookupFinder { patterns: vec!["{{resolve:ssm:".to_owned()], user_data_names_stack };
     for (name, _) in fetched_parameters(template) {
-        lookups.reads.extend([format!("{{\"Ref\":\"{name}\"}}"), format!("${{{name}}}")]);
+        lookups.patterns.extend([format!("{{\"Ref\":\"{name}\"}}"), format!("${{{name}}}")]);
     }
 
     for condition in lookups.add_conditions(template) {
@@ -66,7 +69,7 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
     for (name, value) in &record.outputs() {
         if let Some(expression) =
             template.get_mut("Outputs").and_then(|all| all.get_mut(name)?.get_mut("Value"))
-            && lookups.decide(expression)
+            && lookups.depends_on_store(expression)
             && !has_hidden_text(value)
         {
             expression.clone_from(value);
@@ -74,7 +77,7 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
     }
 }
 
-/// Tells the value that a condition has had from a resource or an output that exists only if it is true.
+/// Infers the deployed value of a condition from a resource or an output that exists only if the condition is true.
 fn was_true(condition: &str, template: &Value, record: &Record) -> Option<bool> {
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let is_always_recorded =
@@ -89,45 +92,51 @@ fn was_true(condition: &str, template: &Value, record: &Record) -> Option<bool> 
     Some(record.outputs().contains_key(name))
 }
 
-struct Lookups {
-    /// The texts by which the JSON of an expression shows that it depends on Parameter Store.
-    reads: Vec<String>,
-    /// Whether recorded user data may name a single-resource stack, which the release deletes.
-    has_own_user_data: bool,
+/// Finds the expressions that depend on Parameter Store.
+struct LookupFinder {
+    /// An expression depends on Parameter Store if its JSON contains one of these strings, such as `{"Ref":"Ami"}`.
+    patterns: Vec<String>,
+    /// Whether recorded user data may name a single-resource stack (through which cdkd manages one resource). The
+    /// release deletes such stacks, so that user data must not be pinned.
+    user_data_names_stack: bool,
 }
 
-impl Lookups {
+impl LookupFinder {
     /// Whether the value of an expression depends on Parameter Store.
-    fn decide(&self, expression: &Value) -> bool {
+    fn depends_on_store(&self, expression: &Value) -> bool {
         let text = expression.to_string();
-        self.reads.iter().any(|read| text.contains(read))
+        self.patterns.iter().any(|read| text.contains(read))
     }
 
-    /// Returns the conditions that depend on Parameter Store, also through others. From now on, their uses count as such too.
+    /// Returns the conditions that depend on Parameter Store, directly or through other conditions. Adds patterns for
+    /// them, so that an expression which uses such a condition depends on Parameter Store too.
     fn add_conditions(&mut self, template: &Value) -> Vec<String> {
-        let mut found = Vec::new();
+        let mut dependent = Vec::new();
         loop {
-            let mut all = template["Conditions"].as_object().into_iter().flatten();
-            let Some((name, _)) =
-                all.find(|(name, expression)| !found.contains(*name) && self.decide(expression))
+            let mut conditions = template["Conditions"].as_object().into_iter().flatten();
+            let Some((name, _)) = conditions
+                .find(|(name, expression)| !dependent.contains(*name) && self.depends_on_store(expression))
             else {
-                return found;
+                return dependent;
             };
-            self.reads
+            self.patterns
                 .extend([format!("{{\"Condition\":\"{name}\"}}"), format!("{{\"Fn::If\":[\"{name}\",")]);
-            found.push(name.clone());
+            dependent.push(name.clone());
         }
     }
 
+    /// Replaces the members that depend on Parameter Store with their `recorded` values, at any depth.
     fn replace_in(&self, members: &mut Map<String, Value>, recorded: &Value) {
-        // A condition has chosen `AWS::NoValue` for these.
+        // Remove the members that the record lacks because a condition chose `AWS::NoValue`.
         members.retain(|name, expression| {
-            recorded.get(name).is_some() || expression.get("Fn::If").is_none() || !self.decide(expression)
+            recorded.get(name).is_some()
+                || expression.get("Fn::If").is_none()
+                || !self.depends_on_store(expression)
         });
 
         for (name, expression) in members {
             let Some(value) = recorded.get(name) else { continue };
-            if !self.decide(expression) || name == "UserData" && self.has_own_user_data {
+            if !self.depends_on_store(expression) || name == "UserData" && self.user_data_names_stack {
                 continue;
             }
 

@@ -1,12 +1,16 @@
-//! Plans how a stack goes back to CloudFormation: which of its resources CloudFormation can import, and which it makes anew.
+//! Plans a *release*, which hands a stack from cdkd back to CloudFormation. `cdkdctl release` calls [`draft`], and
+//! carries out the plan.
 //!
-//! An import takes the resources as they are. It can neither create others nor add outputs. So CloudFormation first imports
-//! what it can, from a template with the values that are live. When cdkd has forgotten the stack, CloudFormation imports
-//! what it has in another stack until then: nested stacks, and resources in single-resource stacks. An update then gives the
-//! stack the template that was deployed.
+//! A CloudFormation import takes resources as they are, and can neither create other resources nor add outputs. So a
+//! release has three phases:
 //!
-//! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing stack", and
-//! "Metadata", which cannot be the only change of an update.
+//! 1. CloudFormation imports what it can, from an *import template* that has the live values.
+//! 2. cdkd deletes its state record. CloudFormation then imports the resources that it had in other stacks so far:
+//! nested stacks, and the resources of *single-resource stacks*, through which cdkd manages one resource each.
+//! 3. An update gives the stack the template that cdkd had deployed, and creates what could not be imported.
+//!
+//! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing
+//! stack", and "Metadata", which cannot be the only change of an update.
 
 mod checks;
 mod effects;
@@ -49,23 +53,23 @@ use crate::state::{Import, OutputRead, Record, ResourceState};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
 use crate::{json, schema, services};
 
-/// The metadata of the template for the import that has the [`Deployed`] stack.
+/// The key of [`Deployed`] in the metadata of the import template.
 const DEPLOYED: &str = "cdkd:deployed";
 
-/// The metadata of imported resources, which the update removes. Without a change of a resource, CloudFormation would ignore
-/// the other changes of the template.
+/// A metadata key that marks each imported resource. The final update removes it, and so changes the resource:
+/// CloudFormation would ignore an update that changes no resource.
 const IMPORTED: &str = "cdkd:imported";
 
 /// How many resources CloudFormation imports at once (AWS CloudFormation API Reference, `CreateChangeSet`).
-const MOST_IMPORTED: usize = 200;
+const IMPORT_BATCH_SIZE: usize = 200;
 
-/// A resource that CloudFormation has in another stack until cdkd has forgotten it.
+/// A resource that is in another CloudFormation stack, and moves into the released stack in the second phase.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MovedResource {
-    /// The identifier of a nested stack is known when it exists.
+    /// What to import. The identifier of a nested stack is empty, because it is known only once that stack exists.
     pub resource: ImportedResource,
-    /// The resource as the template for the import has it.
+    /// The definition of the resource in the import template.
     pub definition: Value,
     /// The name of the nested stack, or of the single-resource stack with the resource.
     pub stack: String,
@@ -77,17 +81,18 @@ impl MovedResource {
     }
 }
 
-/// How a stack goes back to CloudFormation.
+/// The plan for the release of one stack or nested stack.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HandBack {
     pub key: RecordKey,
-    /// The name that the stack gets. That of a nested stack is the one that its resources know.
+    /// The name that the stack gets. A nested stack keeps the name with which its resources were deployed.
     pub name: String,
-    /// The template for the import. It also has what the update needs, so that nothing is lost if nobody continues at once.
+    /// The import template. Its metadata has all that the final update needs, so an interrupted release can resume.
     pub template: Value,
-    /// If there are none, CloudFormation creates the stack with a resource that costs nothing.
+    /// The resources to import. If there are none, the stack is created with a placeholder resource that costs
+    /// nothing.
     pub imported: Vec<ImportedResource>,
-    /// The logical ids and types of the resources that CloudFormation makes anew.
+    /// The logical ids and types of the resources that CloudFormation creates again, because it cannot import them.
     pub anew: Vec<(String, String)>,
 }
 
@@ -99,7 +104,8 @@ pub struct RecreatedResource {
 }
 
 impl RecreatedResource {
-    /// A construct has its resource below itself, under names that say nothing.
+    /// Whether a name that the user has given means this resource. The name is a logical id or a construct path, with
+    /// or without the generic last segments that CDK adds, such as `/Resource`.
     pub fn is_called(&self, name: &str) -> bool {
         name == self.logical_id || without_wrappers(name) == self.name
     }
@@ -134,14 +140,15 @@ impl HandBack {
         resources
     }
 
-    /// Returns the templates for the imports, which come one after the other, each with the resources that it adds.
+    /// Splits the import into batches that CloudFormation accepts. Returns the template of each batch, with the
+    /// resources that the batch adds.
     pub fn imports(&self) -> Vec<(Value, &[ImportedResource])> {
         if self.imported.is_empty() {
             return vec![(self.template.clone(), &[])];
         }
-        let batches = self.imported.chunks(MOST_IMPORTED).enumerate().map(|(number, batch)| {
+        let batches = self.imported.chunks(IMPORT_BATCH_SIZE).enumerate().map(|(number, batch)| {
             let mut template = self.template.clone();
-            let later = self.imported.iter().skip((number + 1) * MOST_IMPORTED);
+            let later = self.imported.iter().skip((number + 1) * IMPORT_BATCH_SIZE);
             let later: BTreeSet<&String> = later.map(|step| &step.logical_id).collect();
             if let Some(resources) = template["Resources"].as_object_mut() {
                 resources.retain(|logical_id, _| !later.contains(logical_id));
@@ -156,7 +163,7 @@ impl HandBack {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InlinePolicy {
-    /// `Group`, `Role` or `User`.
+    /// The kind of the owner: `Group`, `Role` or `User`.
     pub of: String,
     pub owner: String,
     pub name: String,
@@ -166,12 +173,12 @@ pub struct InlinePolicy {
 impl InlinePolicy {
     /// Returns the name of the copy that stands in for the policy until CloudFormation has created it.
     pub fn name_of_copy(&self) -> String {
-        // Names have at most 128 letters.
+        // A policy name has at most 128 characters.
         format!("cdkd-{}", self.name.chars().take(120).collect::<String>())
     }
 }
 
-/// The metadata of the template with the [`InlinePolicy`]s whose copies have to be deleted.
+/// The metadata key that lists the [`InlinePolicy`]s whose copies have to be deleted.
 const COPIES: &str = "cdkd:copies";
 
 /// Returns the inline policies that have a copy.
@@ -180,7 +187,7 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
     copies.and_then(|copies| serde_json::from_value(copies).ok()).unwrap_or_default()
 }
 
-/// The metadata of the template for the import that has the logical ids of the protected resources.
+/// The key in the metadata of the import template that lists the logical ids of the protected resources.
 const PROTECTED: &str = "cdkd:protected";
 
 /// Returns the stack policy for a stack that has imported all of its resources with this template.
@@ -217,7 +224,7 @@ fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
     if schema::is_expanded(state.type_name()) { policies.collect() } else { Vec::new() }
 }
 
-/// What was deployed, for the update after the import.
+/// The template and the settings that cdkd had deployed. The final update of the release applies them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Deployed {
@@ -229,18 +236,20 @@ pub struct Deployed {
     pub notification_arns: Vec<String>,
     /// The stacks from which this one and its nested stacks import.
     pub needs: Vec<RecordKey>,
-    /// In this order, nested stacks come after those that they need.
+    /// The resources to move in from other stacks. A nested stack comes after the nested stacks that it needs.
     pub moved: Vec<MovedResource>,
-    /// The single-resource stacks of resources that CloudFormation makes anew.
+    /// The single-resource stacks that are no longer needed, because CloudFormation creates their resources again.
     pub unused: Vec<String>,
-    /// The inline policies that CloudFormation makes anew.
+    /// The inline policies that CloudFormation creates again.
     #[serde(default)]
     pub policies: Vec<InlinePolicy>,
 }
 
-/// Plans how a stack and its nested stacks go back. `records` and `observed` have them by path. Nested stacks come first.
+/// Plans the release of a stack and its nested stacks, which come first in the result. The keys of `records` and
+/// `observed` are the paths of the stacks.
 ///
-/// It goes on after an obstacle. The plans may only be carried out if there is none.
+/// Each reason to refuse the release is added to `obstacles`, and planning continues, so that the user sees all
+/// reasons. The plans may be carried out only if there is no obstacle.
 pub fn draft(
     account: &Account,
     root: &RecordKey,
@@ -252,11 +261,14 @@ pub fn draft(
     obstacles.extend(check_releasable(root, records, revision).err());
 
     let plans = hand_back_all(account, root, records, revision, observed, obstacles);
-    plans.map_err(|error| obstacles.push(error)).unwrap_or_default()
+    plans.unwrap_or_else(|error| {
+        obstacles.push(error);
+        Vec::new()
+    })
 }
 
-/// Refuses to give a stack another `AWS::StackId` if it passes that to a nested stack. No change set shows what this would replace
-/// there, because CloudFormation nests that stack only after cdkd has forgotten it.
+/// Refuses to give a stack a new `AWS::StackId` if the stack passes its id to a nested stack. No change set shows
+/// what the new id would replace there, because CloudFormation nests that stack only after cdkd's record is gone.
 ///
 /// # Errors
 /// Returns `CannotRelease`.
@@ -270,6 +282,7 @@ pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
     else {
         return Ok(());
     };
+
     let message = format!(
         "{root} cannot go back to CloudFormation, because it would get another `AWS::StackId` there. It \
          passes that id to the nested stack `{logical_id}`, where the change may replace resources"
@@ -314,7 +327,7 @@ fn deployed_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
 
 /// Returns the name of a nested stack, and what else its resource state says about it.
 fn deployed_nested_stack(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
-    let name = name_of(state?.id());
+    let name = stack_name_in_arn(state?.id());
     let properties = state?.properties();
     let tags = properties["Tags"].as_array().into_iter().flatten();
     let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()))).collect();
@@ -333,22 +346,22 @@ fn too_deep(key: &RecordKey) -> Error {
     ))
 }
 
-/// Returns the name in the ARN of a stack. Names have at most 128 letters.
-fn name_of(stack_id: &str) -> String {
+/// Returns the stack name in a stack ARN, cut to the 128 characters that a name may have.
+fn stack_name_in_arn(stack_id: &str) -> String {
     stack_id.split('/').nth(1).unwrap_or_default().chars().take(128).collect()
 }
 
-/// What becomes of a resource.
-enum Way {
+/// How a resource gets into the released stack.
+enum Handover {
     Import(ImportedResource),
     Move(MovedResource),
-    Anew,
-    /// It has [remained](crate::references::unadopted) in the stack.
+    CreateAgain,
+    /// The resource needs nothing: the adoption [left it](crate::references::unadopted) in the CloudFormation stack.
     Stay,
 }
 
-/// `address` is where CloudFormation will have the resource.
-fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<Way> {
+/// Decides how a resource gets into the released stack. `address` is where CloudFormation will have the resource.
+fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<Handover> {
     let logical_id = address.logical_id;
     let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
     let type_name = state.type_name();
@@ -357,22 +370,30 @@ fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<W
         type_name: type_name.to_string(),
         identifier,
     };
+
     let moved = |identifier, stack: String| {
-        Ok(Way::Move(MovedResource { resource: import(identifier), definition: definition(state), stack }))
+        Ok(Handover::Move(MovedResource {
+            resource: import(identifier),
+            definition: definition(state),
+            stack,
+        }))
     };
-    let stack = state.stack();
+
     if state.is_unfinished() {
         return refused(
             format!("`{logical_id}` of {key} is not complete, because a deploy was interrupted"),
             "deploy the app once more with cdkd, and release again",
         );
     }
+
     if Address::from_state(state) == Some(address) {
-        return Ok(Way::Stay);
+        return Ok(Handover::Stay);
     }
+
     if type_name == NESTED {
-        return moved(IndexMap::new(), name_of(state.id()));
+        return moved(IndexMap::new(), stack_name_in_arn(state.id()));
     }
+
     if type_name == WAIT_CONDITION {
         return refused(
             format!(
@@ -381,14 +402,16 @@ fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<W
             "remove the wait condition from the app, and deploy it once more with cdkd",
         );
     }
+
     if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
-        // The stack retains it under its former logical id.
+        // The CloudFormation stack retains the resource under its former logical id.
         if stack == address.stack
             && schema::is_custom(type_name)
             && !facts(type_name).migration.is_created_once
         {
-            return Ok(Way::Anew);
+            return Ok(Handover::CreateAgain);
         }
+
         return refused(
             format!(
                 "`{logical_id}` of {key} is still managed by the CloudFormation stack `{stack}` as `{former}`, and \
@@ -397,10 +420,12 @@ fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<W
             "move it back to that stack and that logical id in the app, deploy, and release again",
         );
     }
+
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
         if is_only_a_note(type_name, state.id(), state.properties()) {
-            return Ok(Way::Anew);
+            return Ok(Handover::CreateAgain);
         }
+
         return refused(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor move it from another stack, because of its type {type_name}"
@@ -408,16 +433,22 @@ fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<W
             "the stack has to stay with cdkd as long as the app has this resource",
         );
     }
-    if let Some(stack) = stack {
-        // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
+
+    if let Some(stack) = state.stack() {
+        // The recorded id is the value of `Ref`. That equals the primary identifier for every type that Cloud Control
+        // supports and that can be in a single-resource stack.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
         return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
     }
+
+    // A resource that cannot be imported is created a second time, which some types do not allow.
     let has_name =
         facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
-    let is_found = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if services::is_only_way(type_name) && has_name || facts(type_name).migration.is_created_once || !is_found
+    let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
+    if services::is_only_way(type_name) && has_name
+        || facts(type_name).migration.is_created_once
+        || !has_identifiers
     {
         return refused(
             format!(
@@ -429,15 +460,18 @@ fn way(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<W
             ),
         );
     }
-    Ok(identifier_by_name(state).map_or(Way::Anew, |identifier| Way::Import(import(identifier))))
+    Ok(identifier_by_name(state)
+        .map_or(Handover::CreateAgain, |identifier| Handover::Import(import(identifier))))
 }
 
+/// Returns the definition of a resource for the import template.
 fn definition(state: &ResourceState) -> Value {
     let mut definition = imported_resource(state);
     definition["Metadata"] = json!({ IMPORTED: true });
     definition
 }
 
+/// Plans the release of one stack or nested stack, which gets this `name` in CloudFormation.
 fn hand_back(
     account: &Account,
     key: &RecordKey,
@@ -463,10 +497,11 @@ fn hand_back(
     let mut anew = Vec::new();
     let mut moved = IndexMap::new();
     for (logical_id, state) in record.resource_states() {
-        let way = way(key, Address { stack: &name, logical_id }, state);
-        match way.map_err(|error| obstacles.push(error)).unwrap_or(Way::Stay) {
-            Way::Import(mut resource) => {
-                // An optional part of an identifier is empty, which no value of a request may be (`ResourceToImport`).
+        let handover = choose_handover(key, Address { stack: &name, logical_id }, state);
+
+        match handover.map_err(|error| obstacles.push(error)).unwrap_or(Handover::Stay) {
+            Handover::Import(mut resource) => {
+                // An optional part of an identifier may be empty, but `ResourceToImport` accepts no empty value.
                 resource.identifier.retain(|_, value| !value.is_empty());
                 for value in resource.identifier.values_mut() {
                     *value = located(PhysicalId::borrowed(value), account, &key.region).into();
@@ -476,12 +511,12 @@ fn hand_back(
                 resources.insert(logical_id.to_string(), definition);
                 imported.push(resource);
             }
-            Way::Move(mut resource) => {
+            Handover::Move(mut resource) => {
                 resource.definition["Properties"] = imports.add(logical_id, state);
                 moved.insert(logical_id.to_owned(), resource);
             }
-            Way::Stay => {}
-            Way::Anew => {
+            Handover::Stay => {}
+            Handover::CreateAgain => {
                 deployed.policies.extend(inline_policies(state));
                 deployed
                     .unused
@@ -490,14 +525,16 @@ fn hand_back(
             }
         }
     }
-    let Imports { effects, statements, obstacles: found, .. } = imports;
-    obstacles.extend(found);
+
+    let Imports { effects, statements, obstacles: import_obstacles, .. } = imports;
+    obstacles.extend(import_obstacles);
     AddedStatements::write(&statements, &mut deployed.template);
 
     if imported.is_empty() {
-        let nothing = json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" });
-        resources.insert("CdkdRelease".to_owned(), nothing);
+        let placeholder = json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" });
+        resources.insert("CdkdRelease".to_owned(), placeholder);
     }
+
     let needs_of = |id: &ResourceAddress| {
         (id.clone(), record.resource(id).map(|state| state.dependency_list()).unwrap_or_default())
     };
@@ -520,7 +557,7 @@ fn hand_back(
     Ok(HandBack { key: key.clone(), name, template, imported, anew })
 }
 
-/// Refuses a release whose later steps CloudFormation would refuse for their size, when cdkd has forgotten the stack.
+/// Refuses a release whose later steps would exceed CloudFormation's limits. They run when cdkd's record is gone.
 fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
     let mut complete = template.clone();
     for (logical_id, state) in record.resource_states() {
@@ -543,6 +580,7 @@ fn needs(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<
             record.reads::<Import>()?.into_iter().map(|import| (import.source_stack, import.source_region));
         let outputs =
             record.reads::<OutputRead>()?.into_iter().map(|read| (read.source_stack, read.source_region));
+
         for (stack, region) in imports.chain(outputs) {
             let mut need = RecordKey::parse(&stack, &region)?;
             while let Some(parent) = need.stack.parent() {
@@ -566,18 +604,19 @@ impl Deployed {
         self.moved.iter().filter(|moved| moved.is_nested()).map(|moved| moved.stack.as_str())
     }
 
-    /// Returns what is not yet in the template that CloudFormation has.
+    /// Returns the moved resources that `template`, the stack's current template in CloudFormation, does not have
+    /// yet.
     pub fn missing(&self, template: &Value) -> Vec<&MovedResource> {
         let is_there =
             |moved: &MovedResource| template["Resources"].get(&moved.resource.logical_id).is_some();
         self.moved.iter().filter(|moved| !is_there(moved)).collect()
     }
 
-    /// Returns the template that was deployed, with the values that it imports from other stacks where `exports` has them. A change
-    /// set can show what the template changes before these stacks have their exports.
+    /// Returns the deployed template with its imports replaced by the values in `exports`. A change set can then
+    /// preview the final update even before the producers have their exports in CloudFormation.
     pub fn preview(&self, exports: &Map<String, Value>) -> Value {
         let mut template = self.template.clone();
-        fill(&mut template, exports);
+        inline_imports(&mut template, exports);
         // The change set would create these resources, and CloudFormation refuses names that exist.
         for MovedResource { resource, .. } in &self.moved {
             let properties = template["Resources"][resource.logical_id.as_str()].get_mut("Properties");
@@ -590,7 +629,7 @@ impl Deployed {
         template
     }
 
-    /// Returns the template that was deployed. Nested stacks keep the template with which they were imported.
+    /// Returns the template for the final update. Nested stacks keep the `TemplateURL` with which they were imported.
     pub fn template_after(&self, imported: &Value) -> Value {
         let mut template = self.template.clone();
         for MovedResource { resource, .. } in self.moved.iter().filter(|moved| moved.is_nested()) {
@@ -618,15 +657,15 @@ impl Deployed {
 }
 
 /// Replaces imports by their values.
-fn fill(value: &mut Value, exports: &Map<String, Value>) {
+fn inline_imports(value: &mut Value, exports: &Map<String, Value>) {
     let export = value.get("Fn::ImportValue").and_then(Value::as_str);
-    if let Some(known) = export.and_then(|name| exports.get(name)) {
-        *value = known.clone();
+    if let Some(exported) = export.and_then(|name| exports.get(name)) {
+        *value = exported.clone();
         return;
     }
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| fill(item, exports)),
-        Value::Object(members) => members.values_mut().for_each(|member| fill(member, exports)),
+        Value::Array(items) => items.iter_mut().for_each(|item| inline_imports(item, exports)),
+        Value::Object(members) => members.values_mut().for_each(|member| inline_imports(member, exports)),
         _ => {}
     }
 }

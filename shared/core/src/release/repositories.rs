@@ -1,7 +1,9 @@
-//! Keeps the statements that AWS has added to the policy of a repository, such as the one by which Lambda pulls an image.
+//! Preserves the statements that AWS has added to the policy of an ECR repository, when a stack is released from cdkd
+//! to CloudFormation. One example is the statement that lets Lambda pull an image.
 //!
-//! Every update of a repository gives it the policy of the template. If the last template of a release had these statements, the
-//! next `cdk deploy` would delete them. So only the import has them, and the release puts them back after its update.
+//! Every update of a repository resets its policy to the one in the template. If the final template of a release had
+//! these statements, the next `cdk deploy` would delete them. So only the import template has them, and the release
+//! puts them back after its final update.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,11 +15,11 @@ use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::live::same::parse_embedded_json;
 use crate::state::ResourceState;
 
-/// The metadata of the app's template with the [`AddedStatements`].
+/// The key of the [`AddedStatements`] in the metadata of the app's template.
 const STATEMENTS: &str = "cdkd:statements";
 const POLICY: &str = "RepositoryPolicyText";
 
-/// The statements for services that a repository has, and that the app lacks.
+/// The statements for AWS services that the live policy of a repository has, but the app does not declare.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AddedStatements {
     pub repository: String,
@@ -26,12 +28,13 @@ pub struct AddedStatements {
 }
 
 impl AddedStatements {
-    /// Reads them from the template that a stack gets at the end of its release.
+    /// Reads the statements of all repositories from the final template of a release.
     pub fn from_template(template: &Value) -> Vec<Self> {
         Vec::deserialize(&template["Metadata"][STATEMENTS]).unwrap_or_default()
     }
 
-    /// An adoption may have brought those of an earlier release along, which have to go.
+    /// Stores the statements in the metadata of a template. If there are none, the key is removed, because an adopted
+    /// template may still have the statements of an earlier release.
     pub(super) fn write(all: &[Self], template: &mut Value) {
         if !all.is_empty() {
             template["Metadata"][STATEMENTS] = json!(all);
@@ -40,16 +43,22 @@ impl AddedStatements {
         }
     }
 
-    /// Takes them out of the model of a resource.
+    /// Removes the added statements from `model`, the live properties of a repository, and returns them.
     pub(super) fn take(schema: &TypeSchema, state: &ResourceState, model: &mut Value) -> Option<Self> {
         if state.type_name() != REPOSITORY {
             return None;
         }
+
         let declared = parse_embedded_json(&state.properties()[POLICY]);
         let is_declared = |statement: &Value| {
-            listed(&declared["Statement"]).iter().any(|own| {
-                let found = compare(schema, &json!({ POLICY: own }), None, &json!({ POLICY: statement }));
-                has_same_id(own, statement) || found.deployed.is_empty()
+            listed(&declared["Statement"]).iter().any(|declared_statement| {
+                let differences = compare(
+                    schema,
+                    &json!({ POLICY: declared_statement }),
+                    None,
+                    &json!({ POLICY: statement }),
+                );
+                has_same_id(declared_statement, statement) || differences.deployed.is_empty()
             })
         };
 
@@ -72,7 +81,7 @@ impl AddedStatements {
         Some(Self { repository: state.id().to_string(), policy })
     }
 
-    /// Returns the policy that the repository has to get, or `None` if its `present` one has all of the statements.
+    /// Returns the `present` policy with the missing statements added, or `None` if no statement is missing.
     pub fn completed(&self, present: Option<Value>) -> Option<Value> {
         let Some(mut policy) = present.filter(Value::is_object) else { return Some(self.policy.clone()) };
 

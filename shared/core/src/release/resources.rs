@@ -1,7 +1,8 @@
-//! Decides what the two templates of a release say about a resource that CloudFormation imports.
+//! Decides the properties of each resource that CloudFormation imports when cdkd releases a stack to it.
 //!
-//! An import may write its template to the resource, and the update after it writes what differs between the two. So both have the
-//! settings that are live, and only the next `cdk deploy` resets these to the app.
+//! A release uses two templates: one for the import, and one for the final update. The import may write its
+//! properties to the resource, and the update writes what differs between the two. So both templates get the live
+//! settings, and only the next `cdk deploy` resets them to those of the app.
 
 use std::collections::BTreeMap;
 
@@ -29,19 +30,19 @@ use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::STACK_PREFIX;
 use crate::value::MASK;
 
-/// What a required property has in the place of a secret, if the import does not write it.
+/// The placeholder for a secret in a required property that the import does not write.
 const UNKNOWN: &str = "cdkd-unknown";
 
-/// What AWS has of a stack before its release.
+/// The live state of a stack in AWS, read before its release.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// The models of the [resources to read](resources_to_read), as far as Cloud Control has returned them.
+    /// The live properties of the [resources to read](resources_to_read), if Cloud Control has returned them.
     pub models: BTreeMap<ResourceAddress, Value>,
-    /// Whether CloudFormation has a stack with the `AWS::StackId` on record.
+    /// Whether CloudFormation already has a stack with the recorded `AWS::StackId`, so that the id does not change.
     pub keeps_stack_id: bool,
 }
 
-/// Returns the resources of a record to which an import may write.
+/// Returns the resources whose live properties are needed, because the import may write to them.
 pub fn resources_to_read(record: &Record) -> Vec<Resource> {
     let mut resources = Vec::new();
     for (logical_id, state) in record.resource_states() {
@@ -62,13 +63,13 @@ pub fn import_may_write(type_name: &ResourceType) -> bool {
         && !import_writes_nothing(type_name)
 }
 
-/// The imported resources of one stack.
+/// Collects the effects and obstacles of the resources that one stack imports.
 pub(super) struct Imports<'a> {
     pub key: &'a RecordKey,
     pub observed: &'a Observed,
-    /// The `AWS::StackId` with which cdkd has deployed them.
+    /// The `AWS::StackId` with which cdkd has deployed the resources.
     pub stack_id: String,
-    /// The template that the stack gets in the end.
+    /// The template for the final update.
     pub template: &'a mut Value,
     pub effects: Effects,
     pub statements: Vec<AddedStatements>,
@@ -76,7 +77,7 @@ pub(super) struct Imports<'a> {
 }
 
 impl Imports<'_> {
-    /// Returns the properties of a resource for the template of the import, and notes what its release does.
+    /// Returns the properties of a resource for the import template, and collects the effects of its release.
     pub fn add(&mut self, logical_id: &ResourceAddress, state: &ResourceState) -> Value {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
         if known_name(state.type_name(), state.properties()).is_some() {
@@ -101,6 +102,7 @@ impl Imports<'_> {
         properties
     }
 
+    /// Returns the live properties of a resource, and copies the settings that have drifted into the final template.
     fn live_properties(
         &mut self,
         logical_id: &ResourceAddress,
@@ -122,26 +124,33 @@ impl Imports<'_> {
             );
         }
 
-        let mut of_people = model.clone();
-        self.statements.extend(AddedStatements::take(schema, state, &mut of_people));
-        let lasting = LiveModel::new(schema, state, &of_people, ForeignTexts::Shown).properties();
+        let mut without_added_statements = model.clone();
+        self.statements.extend(AddedStatements::take(schema, state, &mut without_added_statements));
+        let lasting =
+            LiveModel::new(schema, state, &without_added_statements, ForeignTexts::Shown).properties();
 
-        // A macro may make the resource, and then there is no place for its settings.
-        let is_written = self.template["Resources"][logical_id.as_str()]["Type"] == state.type_name();
-        if is_written && !lasting.differences.is_empty() {
+        // If a macro generates the resource, the template has no definition that could take the live settings.
+        let is_in_template = self.template["Resources"][logical_id.as_str()]["Type"] == state.type_name();
+        if is_in_template && !lasting.differences.is_empty() {
             let properties = &mut self.template["Resources"][logical_id.as_str()]["Properties"];
             if properties.is_null() {
                 *properties = json!({});
             }
             lasting.carry_over(properties, &[]);
         }
+
         for difference in &lasting.differences {
-            self.effects.live_settings.push(LiveSetting::new(logical_id.as_str(), difference, is_written));
+            self.effects.live_settings.push(LiveSetting::new(
+                logical_id.as_str(),
+                difference,
+                is_in_template,
+            ));
         }
         live.properties
     }
 
-    /// Takes a mask or a foreign reference out of a property that the import does not write. The update then sets the real value.
+    /// Removes a masked secret, or a reference that CloudFormation cannot resolve, from a property that the import
+    /// does not write. The final update then sets the real value.
     fn remove_placeholders(
         &mut self,
         logical_id: &ResourceAddress,
@@ -152,8 +161,8 @@ impl Imports<'_> {
         if properties.get(name).is_none() {
             return;
         }
-        let mut fixed = schema.create_only.iter().filter(|path| path.top() == name);
-        let would_replace = fixed.any(|path| path.first(properties).is_some_and(has_hidden_text));
+        let mut create_only_paths = schema.create_only.iter().filter(|path| path.top() == name);
+        let would_replace = create_only_paths.any(|path| path.first(properties).is_some_and(has_hidden_text));
 
         if would_replace || !import_ignores(&schema.type_name, name) {
             let message = format!(
@@ -174,8 +183,8 @@ impl Imports<'_> {
         }
     }
 
-    /// Refuses user data that names a single-resource stack and cannot be changed in place, as that of a launch configuration. The
-    /// last update of a release may not be rolled back, and so can replace nothing.
+    /// Refuses user data that names a single-resource stack (through which cdkd manages one resource) and cannot be
+    /// updated in place, as in a launch configuration. The final update runs without rollback, and so cannot replace.
     fn check_user_data(&mut self, logical_id: &ResourceAddress, state: &ResourceState, schema: &TypeSchema) {
         let Some(written) = state.properties()["UserData"].as_str() else { return };
         let script = STANDARD.decode(written).unwrap_or_else(|_| written.into());
@@ -193,27 +202,28 @@ impl Imports<'_> {
         }
     }
 
-    /// Names the properties that use the `AWS::StackId`, and refuses those that have a part of the old one and need a new resource.
+    /// Notes the properties that use `AWS::StackId`. Refuses a create-only property that contains a part of the old
+    /// id, because the new id would replace the resource.
     fn note_new_stack_id(
         &mut self,
         logical_id: &ResourceAddress,
         state: &ResourceState,
         schema: &TypeSchema,
     ) {
-        let unique = self.stack_id.rsplit('/').next().unwrap_or_default();
-        let parts: Vec<&str> = unique.split('-').filter(|part| !part.is_empty()).collect();
+        let uuid = self.stack_id.rsplit('/').next().unwrap_or_default();
+        let parts: Vec<&str> = uuid.split('-').filter(|part| !part.is_empty()).collect();
         let has_old_id =
             |value: &Value| strings(value).any(|text| parts.iter().any(|part| text.contains(part)));
 
-        let written = self.template["Resources"][logical_id.as_str()]["Properties"].as_object();
-        for (name, expression) in written.into_iter().flatten() {
+        let declared = self.template["Resources"][logical_id.as_str()]["Properties"].as_object();
+        for (name, expression) in declared.into_iter().flatten() {
             if !strings(expression).any(|text| text.contains("AWS::StackId")) {
                 continue;
             }
             self.effects.new_stack_id.push(format!("{logical_id}.{name}"));
 
-            let mut fixed = schema.create_only.iter().filter(|path| path.top() == name);
-            if fixed.any(|path| path.first(state.properties()).is_some_and(has_old_id)) {
+            let mut create_only_paths = schema.create_only.iter().filter(|path| path.top() == name);
+            if create_only_paths.any(|path| path.first(state.properties()).is_some_and(has_old_id)) {
                 let message = format!(
                     "CloudFormation would replace `{logical_id}` of {}: its {name} depends on `AWS::StackId`, which \
                      changes when the stack is released",
