@@ -1,5 +1,8 @@
 //! Decides what a run writes into the [history](crate::revision::history) of each stack, and into the [log](crate::revision::log) of
 //! deploys. A later [rollback](super::rollback) reads both.
+//!
+//! The history has one entry ([`StoredEntry`]) for each run that changed a stack. The log has one [`DeploySummary`]
+//! for each run, with all its stacks. A *revision* is the templates and settings of a deploy.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +27,11 @@ use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
 use crate::state::{Import, ResourceLocation, ResourceState};
 
 impl StoredEntry {
-    /// Whether a plan gives a stack another revision, or changes its resources or its producers. The deletes that an earlier deploy has
-    /// left over are in the entry of that one. Otherwise a rollback would cover only the run that has tried them again.
+    /// Whether a plan needs a history entry: it changes the revision of the stack, its resources, or the producers of
+    /// its imports.
+    ///
+    /// Retrying the deletes that an earlier deploy left over needs no entry, because the entry of that deploy has
+    /// them. Otherwise a rollback would undo only the retry.
     ///
     /// # Errors
     /// Returns the errors of [`BoundStack::revision`](crate::run::stack::BoundStack::revision).
@@ -46,7 +52,7 @@ impl StoredEntry {
             || stack.record.is_staged()
             || gets_other_producer(stack, plan)
             || stack.reason().leaves()
-            || before(stack) != Before::Revision(revision(stack, plan)?))
+            || state_before(stack) != Before::Revision(revision(stack, plan)?))
     }
 
     /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed).
@@ -63,72 +69,38 @@ impl StoredEntry {
         }
 
         let task = config.deploy()?;
-        let own = &stack.stack.inputs.config;
+        let stack_config = &stack.stack.inputs.config;
         let record = &stack.record;
 
         let lost = deleted_with_parent(plan.steps());
         let is_lost = |step: &Step| lost.iter().any(|(other, _)| other.id == step.id);
-        let change = |step: &Step| Change {
-            operation: step.operation,
-            logical_id: step.address.to_string(),
-            type_name: step.type_name.to_string(),
-            retained: if step.operation == Operation::Retain && !is_lost(step) {
-                step.identifier.clone().map(String::from)
-            } else {
-                None
-            },
-        };
+        let context_of =
+            |step: &Step| StepContext { is_lost: is_lost(step), stack_leaves: stack_config.reason.leaves() };
 
-        let removal = |step: &Step| {
-            if !step.removes() && !step.lets_go() {
-                return None;
-            }
-            let state = step.before.as_ref()?;
-            let stays = (step.operation == Operation::Retain || step.retains()) && !is_lost(step);
-            // A stack that leaves gives up what it fails to delete a second time. A rollback finds out whether that still exists.
-            let may_be_abandoned = own.reason.leaves()
-                && state.failed_delete().is_some()
-                && holds_data(state.type_name())
-                && Earlier::Retained(state).can_return();
-            let removal = match state.destination() {
-                Some(to) => {
-                    Removal::Moved { to, state: may_outlive_stack(state).then(|| Box::new(state.clone())) }
-                }
-                None if stays => Removal::Retained(Box::new(state.clone())),
-                None if may_be_abandoned => {
-                    let mut state = state.clone();
-                    state.set_failed_delete(None);
-                    Removal::Retained(Box::new(state))
-                }
-                None => Removal::Deleted,
-            };
-            Some((identity_of(state), removal))
-        };
-
-        let moved = |address: &ResourceAddress| {
-            let to = ResourceLocation::new(&own.stack, address);
+        let describe_move = |address: &ResourceAddress| {
+            let to = ResourceLocation::new(&stack_config.stack, address);
             Some(Moved { from: record.view(address)?.arrival()?.from, to })
         };
 
-        let is_own = |level: &&StackOfLevel| {
+        let is_not_follower = |level: &&StackOfLevel| {
             task.stack(&level.key()).is_ok_and(|config| config.reason != StackReason::Follower)
         };
         let is_small = task.stacks.len() <= STACKS_PER_WAVE;
         let entry = Entry {
             execution: config.run.execution.clone(),
             claims: task.claims.clone(),
-            revision: if own.reason.leaves() { None } else { Some(revision(stack, plan)?) },
-            app: own.app.as_ref().map(|app| app.name.clone()),
-            stage: own.stage.clone(),
+            revision: if stack_config.reason.leaves() { None } else { Some(revision(stack, plan)?) },
+            app: stack_config.app.as_ref().map(|app| app.name.clone()),
+            stage: stack_config.stage.clone(),
             stacks: config
                 .levels
                 .iter()
                 .flatten()
-                .filter(|level| is_small && is_own(level))
+                .filter(|level| is_small && is_not_follower(level))
                 .cloned()
                 .collect(),
-            changes: changing_steps(plan).map(change).collect(),
-            moves: record.arrived_resources().filter_map(moved).collect(),
+            changes: changing_steps(plan).map(|step| change_by(step, context_of(step))).collect(),
+            moves: record.arrived_resources().filter_map(describe_move).collect(),
             imported: stack
                 .existing
                 .keys()
@@ -137,35 +109,81 @@ impl StoredEntry {
                 .collect(),
         };
 
-        let settings = if own.reason.leaves() { record.deploy() } else { None };
+        let settings = if stack_config.reason.leaves() { record.deploy() } else { None };
         let settings = settings.unwrap_or_default();
         let stored = Self {
             entry,
             found: published_resources(record),
-            removed: plan.steps().filter_map(removal).collect(),
+            removed: plan.steps().filter_map(|step| removal_by(step, context_of(step))).collect(),
             is_rolled_back: false,
             rollback_triggers: settings.rollback_triggers,
             expires_at: settings.expires_at,
         };
 
         let kind = if only_follows(stack) { RunKind::Follow } else { task.kind };
-        Ok(Some((
-            EntryKey {
-                at: stack.begun_at.as_millis(),
-                occasion: kind,
-                before: before(stack),
-                run: config.run.name.clone(),
-            },
-            stored,
-        )))
+        let key = EntryKey {
+            at: stack.begun_at.as_millis(),
+            occasion: kind,
+            before: state_before(stack),
+            run: config.run.name.clone(),
+        };
+        Ok(Some((key, stored)))
     }
 }
 
-/// Whether a stack is no part of what its run deploys: it is a follower, or an earlier run has pruned it and failed in a delete.
+/// The facts that decide whether the resource of a step stays in AWS, besides the step itself.
+#[derive(Clone, Copy)]
+struct StepContext {
+    /// Whether the resource is deleted together with its parent resource, even if the step retains it.
+    is_lost: bool,
+    /// Whether the stack leaves the app.
+    stack_leaves: bool,
+}
+
+fn change_by(step: &Step, context: StepContext) -> Change {
+    let is_retained = step.operation == Operation::Retain && !context.is_lost;
+    Change {
+        operation: step.operation,
+        logical_id: step.address.to_string(),
+        type_name: step.type_name.to_string(),
+        retained: if is_retained { step.identifier.clone().map(String::from) } else { None },
+    }
+}
+
+/// Returns the identity of the resource that a step takes out of the stack, if any, and what becomes of that resource.
+fn removal_by(step: &Step, context: StepContext) -> Option<(String, Removal)> {
+    if !step.removes() && !step.lets_go() {
+        return None;
+    }
+
+    let state = step.before.as_ref()?;
+    let stays = (step.operation == Operation::Retain || step.retains()) && !context.is_lost;
+    // A stack that leaves the app abandons a resource whose delete fails a second time. A rollback checks whether the
+    // resource still exists.
+    let may_be_abandoned = context.stack_leaves
+        && state.failed_delete().is_some()
+        && holds_data(state.type_name())
+        && Earlier::Retained(state).can_return();
+
+    let removal = match state.destination() {
+        Some(to) => Removal::Moved { to, state: may_outlive_stack(state).then(|| Box::new(state.clone())) },
+        None if stays => Removal::Retained(Box::new(state.clone())),
+        None if may_be_abandoned => {
+            let mut state = state.clone();
+            state.set_failed_delete(None);
+            Removal::Retained(Box::new(state))
+        }
+        None => Removal::Deleted,
+    };
+    Some((identity_of(state), removal))
+}
+
+/// Whether a stack is in the run only incidentally: it is redeployed to get new values (a follower), or the run
+/// retries a delete that failed when an earlier run pruned the stack.
 fn only_follows(stack: &UnplannedStack) -> bool {
     let record = &stack.record;
     let was_pruned =
-        record.deploy().is_some_and(|deploy| deploy.is_dissolving) && before(stack) == Before::Other;
+        record.deploy().is_some_and(|deploy| deploy.is_dissolving) && state_before(stack) == Before::Other;
     let mut states = record.resource_states().chain(record.pending_resources());
     let ends_prune = stack.reason().leaves()
         && stack.rollback_resources().is_none()
@@ -176,12 +194,14 @@ fn only_follows(stack: &UnplannedStack) -> bool {
     stack.reason() == StackReason::Follower || ends_prune
 }
 
-/// Whether a resource with data could be found again after its stack is gone, without mistaking a later one of its name for it.
+/// Whether a resource with data could be found again after its stack is gone, without confusing it with a later
+/// resource of the same name.
 fn may_outlive_stack(state: &ResourceState) -> bool {
     holds_data(state.type_name()) && (!is_deleted(state) || has_generated_id(state))
 }
 
-/// Whether an import comes from another stack than before. It can go back there only in a run that has its consumers.
+/// Whether an import now comes from another stack. The export can move back only in a run that includes its
+/// consumers.
 fn gets_other_producer(stack: &UnplannedStack, plan: &Plan) -> bool {
     let mut imports = stack.records().flat_map(|(_, record)| record.reads::<Import>().unwrap_or_default());
     imports.any(|import| {
@@ -199,7 +219,7 @@ fn revision(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
     Ok(stack.stack.revision(proxy)?.encode().digest)
 }
 
-fn before(stack: &UnplannedStack) -> Before {
+fn state_before(stack: &UnplannedStack) -> Before {
     match stack.record.deploy().and_then(|deploy| deploy.revision) {
         Some(digest) if stack.deployed.is_stored => Before::Revision(digest),
         None if stack.record.is_new() && stack.stack.inputs.config.adopted.is_none() => Before::New,
@@ -217,26 +237,31 @@ impl DeploySummary {
         let places: BTreeMap<RecordKey, &StackOfLevel> =
             plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
         let mut summary = Self { claims: task.claims.clone(), marks_completion: true, ..Self::default() };
-        let mut at = None;
+        let mut changed_at = None;
         for Deployment { stack, planned } in plan.deployments() {
             let config = &stack.stack.inputs.config;
             let Some(place) = places.get(stack.key()) else {
                 continue;
             };
+
             if only_follows(stack) {
                 continue;
             }
+
             let changes = StoredEntry::is_needed(stack, &planned.plan)?;
             if changes {
-                at = Some(stack.begun_at);
+                changed_at = Some(stack.begun_at);
             }
+
             let app = config.app.as_ref().map(|app| app.name.clone());
             if config.reason != StackReason::Dependency && summary.app.is_none() {
                 summary.app.clone_from(&app);
             }
+
             if let Some(rollback_resources) = &config.rollback_resources {
                 summary.returns_to = Some(rollback_resources.point.clone());
             }
+
             summary.stacks.push(LoggedStack {
                 place: (*place).clone(),
                 app,
@@ -248,8 +273,9 @@ impl DeploySummary {
                 changes,
             });
         }
+
         let owner = owner_of(summary.app.as_deref(), &summary.claims.started_by);
         let run = plan.config.run.name.clone();
-        Ok(at.map(|at| (LogKey { at, kind: task.kind, owner, run }, summary)))
+        Ok(changed_at.map(|changed_at| (LogKey { at: changed_at, kind: task.kind, owner, run }, summary)))
     }
 }

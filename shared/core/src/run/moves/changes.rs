@@ -1,10 +1,12 @@
-//! The changes of records that make moves. They can be computed again at any time: what is done yields no change.
+//! Computes the changes of state records that *move* a resource to another logical id or stack, without touching it
+//! in AWS. All functions are idempotent: a move that is already made yields no change.
 //!
-//! 1. [`departures`] go into the journal of each stack, as one object. They complete the moves within a stack. A resource that
-//!    leaves for another stack becomes a pending delete there, which is never deleted.
-//! 2. Once all of these are saved, [`arrivals`] are written straight into the records, where other stacks can see them. From this
-//!    write on, the resource belongs to its new stack.
-//! 3. The deploy of the stacks finishes the moves. Those that are rolled back after an alarm need none, and end with [`returns`].
+//! 1. [`departures`] go into the journal of each stack, as one object. They complete the moves within a stack. A
+//! resource that leaves for another stack becomes a pending delete of its old stack, marked so that it is never
+//! deleted.
+//! 2. Once all departures are saved, [`arrivals`] are written straight into the records, where other stacks can see
+//! them. From this write on, the resource belongs to its new stack.
+//! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`returns`] instead.
 
 use std::collections::BTreeSet;
 
@@ -24,24 +26,29 @@ use crate::run::documents::begun::Begun;
 use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
-/// Returns the first changes of a stack.
+/// Returns the changes of the first phase for the stack `key`.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let put = |(address, state): (ResourceAddress, ResourceState)| Change::Put { address, state };
     let nested: IndexMap<_, _> =
         moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
     let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
-    let own: Vec<&Move> = moves.iter().filter(|moved| moved.leaves(key)).collect();
+    let outgoing: Vec<&Move> = moves.iter().filter(|moved| moved.leaves(key)).collect();
     changes.extend(evictions(key, record, moves));
-    if own.is_empty() {
+    if outgoing.is_empty() {
         return changes;
     }
+
+    // Returns the id that a dependency has after the moves within this stack.
     let renamed = |id: ResourceAddress| {
-        // After a swap, the old id has another resource, and all dependencies have their new names.
+        // If two resources have swapped their ids already, the dependencies have their new names too.
         let is_swapped = |moved: &Move| record.view(&id).is_some_and(|state| state.id() != moved.physical_id);
-        let found =
-            own.iter().find(|moved| !moved.crosses() && moved.from.address() == id && !is_swapped(moved));
-        found.map_or(id, |moved| moved.to.address().clone())
+        let rename = outgoing
+            .iter()
+            .find(|moved| !moved.crosses() && moved.from.address() == id && !is_swapped(moved));
+        rename.map_or(id, |moved| moved.to.address().clone())
     };
+
+    // Returns the change that puts a resource at its new id, or marks it as departed to another stack.
     let leave = |id: &ResourceAddress, state: ResourceState, leaving: &Move| {
         if leaving.crosses() {
             Change::Later(pending(id, &state.departed(&leaving.to)))
@@ -49,37 +56,41 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
             put((leaving.to.address().clone(), state.arrived(&leaving.from, &leaving.to)))
         }
     };
-    // A resource that has not arrived may be sent elsewhere.
+
+    // A resource that left in an earlier run but has not arrived may get another destination.
     for (left, to) in record.departures() {
-        let is_it = |moved: &&&Move| {
+        let is_redirected = |moved: &&&Move| {
             moved.from.address() == left.address() && moved.physical_id == left.state.id() && moved.to != to
         };
-        if let Some(leaving) = own.iter().find(is_it) {
+        if let Some(leaving) = outgoing.iter().find(is_redirected) {
             changes
                 .extend([Change::Forget(left.clone()), leave(left.address(), left.state.clone(), leaving)]);
         }
     }
-    // One resource may take the place that another leaves, so all places are vacated first.
+
+    // One resource may take the logical id that another leaves, so all removals come before the insertions.
     let mut placed = Vec::new();
-    for (id, found) in record.resource_states() {
-        if evicts(key, moves, id, found) {
+    for (id, recorded) in record.resource_states() {
+        if evicts(key, moves, id, recorded) {
             continue;
         }
-        let mut state = found.clone();
-        state.set_dependencies(&found.dependency_list().into_iter().map(renamed).collect::<Vec<_>>());
+
+        let mut state = recorded.clone();
+        state.set_dependencies(&recorded.dependency_list().into_iter().map(renamed).collect::<Vec<_>>());
         let Some(leaving) =
-            own.iter().find(|moved| moved.from.address() == id && moved.physical_id == state.id())
+            outgoing.iter().find(|moved| moved.from.address() == id && moved.physical_id == state.id())
         else {
-            changes.extend(
-                (state.dependency_list() != found.dependency_list()).then(|| put((id.to_owned(), state))),
-            );
+            if state.dependency_list() != recorded.dependency_list() {
+                changes.push(put((id.to_owned(), state)));
+            }
             continue;
         };
+
         keep_id_in_stack(id, &mut state);
         if leaving.crosses() {
-            // Readers still name the outputs of this stack. The new stack needs them to tell whom a later
-            // delete would affect.
-            state.add_former_outputs(outputs_naming(key, record, id, found));
+            // Readers (users of `Fn::GetStackOutput`) still refer to the outputs of this stack. The new stack needs
+            // to know these outputs to find the readers that a later delete would affect.
+            state.add_former_outputs(outputs_naming(key, record, id, recorded));
         }
         changes.push(Change::Remove { address: id.to_owned() });
         placed.push(leave(id, state, leaving));
@@ -88,12 +99,14 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     changes
 }
 
-/// Whether a resource has to make room for another, and does not move itself.
+/// Whether a resource that does not move itself has to give up its logical id to a resource that does.
 fn evicts(key: &RecordKey, moves: &[Move], address: &ResourceAddress, state: &ResourceState) -> bool {
-    let is_it = |moved: &Move| moved.physical_id == state.id();
-    let wants_place = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.address() == address;
-    let takes_it = |moved: &Move| moved.leaves(key) && moved.from.address() == address && is_it(moved);
-    moves.iter().any(|moved| wants_place(moved) && !is_it(moved)) && !moves.iter().any(takes_it)
+    let is_same_resource = |moved: &Move| moved.physical_id == state.id();
+    let wants_address = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.address() == address;
+    let moves_it_away =
+        |moved: &Move| moved.leaves(key) && moved.from.address() == address && is_same_resource(moved);
+    moves.iter().any(|moved| wants_address(moved) && !is_same_resource(moved))
+        && !moves.iter().any(moves_it_away)
 }
 
 /// Returns the changes that turn each displaced resource into a pending delete.
@@ -122,28 +135,28 @@ fn outputs_naming(
         source_region: key.region.to_string(),
         output_name: output_name.to_owned(),
     };
-    let mut found: ReadValues =
+    let mut values: ReadValues =
         outputs.map(|(name, value)| (read(&name).id(), [digest(&value)].into())).collect();
     let identities = resource.identities().map(|text| digest(&text.into()));
-    found.insert(read(ANY_OUTPUT).id(), identities.collect());
-    found
+    values.insert(read(ANY_OUTPUT).id(), identities.collect());
+    values
 }
 
-/// Returns the resource states that have left a stack in these moves.
+/// Returns the resources that have departed from a stack in these moves, each with its move.
 pub fn in_transit(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<(Move, ResourceState)> {
     let with_move = record.departures().into_iter().filter_map(|(left, to)| {
-        let is_it = |moved: &&Move| {
+        let is_move_of_resource = |moved: &&Move| {
             moved.leaves(key)
                 && moved.from.address() == left.address()
                 && moved.to == to
                 && moved.physical_id == left.state.id()
         };
-        Some((moves.iter().find(is_it)?.clone(), left.state))
+        Some((moves.iter().find(is_move_of_resource)?.clone(), left.state))
     });
     with_move.collect()
 }
 
-/// Returns the changes that give a stack its part of the resource states [in transit](in_transit).
+/// Returns the changes that add those resources [in transit](in_transit) whose destination is the stack `key`.
 pub fn arrivals(
     key: &RecordKey,
     record: &Record,
@@ -151,15 +164,15 @@ pub fn arrivals(
     moves: &[Move],
 ) -> Vec<Change> {
     let mut changes = Vec::new();
-    // The arriving resources that each resource of the stack names.
+    // Maps each resource of the stack to the arriving resources that it refers to.
     let mut used = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
     for (moved, state) in
         in_transit.iter().filter(|(moved, _)| moved.enters(key) && record.view(moved.to.address()).is_none())
     {
-        // A resource that comes back has not been let go yet.
+        // If the resource returns to this stack, the record may still have its departure.
         let earlier = record.departures().into_iter().filter(|(left, _)| left.state.has_same_id(state));
         let earlier: Vec<_> = earlier.map(|(left, _)| left).collect();
-        // What it was built on here is still on record.
+        // Its earlier dependencies in this stack apply again, as far as they still exist.
         let mut dependencies: Vec<ResourceAddress> =
             earlier.iter().flat_map(|left| left.state.dependency_list()).collect();
         dependencies.retain(|address| record.view(address).is_some());
@@ -180,6 +193,7 @@ pub fn arrivals(
         }
         changes.push(Change::Put { address: moved.to.address().clone(), state });
     }
+
     for (user, arrived) in used {
         let Some(mut state) = record.resource(user) else { continue };
         let dependencies: IndexSet<ResourceAddress> =
@@ -190,28 +204,31 @@ pub fn arrivals(
     changes
 }
 
-/// Returns the changes that finish [reversed](Move::reversed) moves, once all resources have arrived. The revisions of their stacks have
-/// never stopped naming these places.
+/// Returns the changes that finish [reversed](Move::reversed) moves, once all resources have arrived. No deploy is
+/// needed, because the deployed templates still have the resources at their original logical ids.
 pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Change> {
     let mut changes = Vec::new();
     for moved in reversed.iter().filter(|moved| moved.enters(key)) {
         let address = moved.to.address().clone();
-        let is_it = |state: &ResourceState| state.id() == moved.physical_id && state.arrival().is_some();
-        let Some(mut state) = record.resource(&address).filter(is_it) else { continue };
+        let is_moved_resource =
+            |state: &ResourceState| state.id() == moved.physical_id && state.arrival().is_some();
+        let Some(mut state) = record.resource(&address).filter(is_moved_resource) else { continue };
         state.set_arrival(None);
         changes.push(Change::Put { address, state });
     }
+
     for (left, to) in record.departures() {
-        let is_it =
+        let is_moved_resource =
             |moved: &Move| moved.leaves(key) && moved.to == to && moved.physical_id == left.state.id();
-        if reversed.iter().any(is_it) {
+        if reversed.iter().any(is_moved_resource) {
             changes.push(Change::Forget(left));
         }
     }
     changes
 }
 
-/// Returns the changes that remove the nested stacks which only the moves have put on record, after their [`returns`].
+/// Returns the changes that remove the nested stacks that were recorded only for the moves, and are empty after
+/// [`returns`].
 pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
     let is_new = |stack: &ResourceAddress| {
         record.view(stack).is_some() && begun.nested().all(|earlier| earlier.address() != stack)
@@ -219,8 +236,8 @@ pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
     tree::empty_stacks(record, is_new).into_iter().map(|address| Change::Remove { address }).collect()
 }
 
-/// Returns the resources of a stack that name one which arrives there. They have got its name through an import or a read, so no
-/// dependency says yet that they have to be deleted first.
+/// Returns the resources of a stack that refer to an arriving resource. They got its name through an import or an
+/// output, so no recorded dependency says yet that they have to be deleted first.
 pub(super) fn users_of<'r>(
     record: &'r Record,
     address: &ResourceAddress,
@@ -228,13 +245,13 @@ pub(super) fn users_of<'r>(
 ) -> Vec<&'r ResourceAddress> {
     let resource = DeletedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
     let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
-    let further = |address: &ResourceAddress| {
+    let dependencies_of = |address: &ResourceAddress| {
         record.view(address).map(ResourceState::dependency_list).unwrap_or_default()
     };
     // What the arriving resource depends on cannot also be its user, or the dependencies would form a cycle.
-    let built_on = reachable(arriving.dependency_list(), further);
+    let dependencies = reachable(arriving.dependency_list(), dependencies_of);
     let is_user = |(address, state): &(&ResourceAddress, &ResourceState)| {
-        !built_on.contains(*address) && strings(state.properties()).any(is_name)
+        !dependencies.contains(*address) && strings(state.properties()).any(is_name)
     };
     record.resource_states().filter(is_user).map(|(address, _)| address).collect()
 }

@@ -1,4 +1,9 @@
-//! Finds the resources that disappear in one place while an equal one appears in another.
+//! Detects moves that no mapping file lists: a resource disappears from the templates while an equal one appears
+//! under another logical id or in another stack. Moving it in the state records saves a delete and a create.
+//!
+//! The planner evaluates the stacks ([`Mover::evaluate`]) and calls [`Mover::move_equal`] until nothing moves any
+//! more. Each removed resource is paired with each added one, the pairs are ranked by likeness, and unambiguous pairs
+//! move. A *snapshot* (a resource that captures others, such as a Lambda version) can be judged only with the plans.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -23,7 +28,7 @@ use crate::stack_plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChang
 use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;
 
-/// What a stack and its nested stacks would publish.
+/// The outputs and exports that a stack and each of its nested stacks would publish.
 type Listings = Vec<(RecordKey, OutputEntries)>;
 
 /// A resource state that the templates do not have any more, with its stack and its id.
@@ -46,13 +51,13 @@ struct AddedResource<'m> {
 pub struct Newcomer {
     key: RecordKey,
     id: ResourceAddress,
-    /// The properties in stored form. Unknown parts are replaced by their reason.
+    /// The properties, with dynamic references for secrets and placeholders for unknown values.
     desired: Value,
     /// The resources on which it depends.
     needs: Vec<ResourceAddress>,
 }
 
-/// Resources that are equal to each other, so that nothing tells which one becomes which.
+/// Removed and added resources that are all equal, so that cdkd cannot tell which one becomes which.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Ambiguity {
     #[serde(rename = "type")]
@@ -64,8 +69,7 @@ pub struct Ambiguity {
 }
 
 impl Ambiguity {
-    /// Returns the error for a run that was to keep equal resources, and would lose the data of these. `allowed` are the names of
-    /// those whose data may go.
+    /// Returns an error if the ambiguity would delete data. `allowed` names the resources whose data may be lost.
     pub(super) fn refusal(&self, allowed: &[String]) -> Option<Error> {
         let list = |locations: &[ResourceLocation]| {
             locations.iter().map(|location| format!("`{location}`")).collect::<Vec<_>>().join(", ")
@@ -98,7 +102,7 @@ enum Likeness {
     InRenamedStack,
     /// The template gives both the same name in AWS, whatever else differs.
     SameName,
-    /// Their nested stacks have the same ids too.
+    /// Both are equal, and have the same logical id in a nested stack with the same path.
     SameNestedId,
     SameId,
     SameNestedIdButForTags,
@@ -106,7 +110,7 @@ enum Likeness {
     Equal,
     /// CDK writes construct paths into tags, and stacks have tags of their own.
     EqualButForTags,
-    /// Both are companions that work on the same resource.
+    /// Both are companions (custom resources that empty another resource on delete) of the same resource.
     SameTarget,
 }
 
@@ -118,9 +122,10 @@ enum Distance {
     BetweenStacks,
 }
 
+/// A possible move. The lowest rank wins.
 struct Pair<'m> {
     rank: (Likeness, Distance),
-    found: Move,
+    candidate: Move,
     source: &'m MovingStack,
     obstacle: Option<String>,
 }
@@ -139,7 +144,8 @@ impl Mover {
             })
     }
 
-    fn has_vacancy_for(&self, counts: impl Fn(&ResourceType) -> bool) -> bool {
+    /// Whether a resource of an included type disappears while one of the same type appears, and may move unlisted.
+    fn has_vacancy_for(&self, includes_type: impl Fn(&ResourceType) -> bool) -> bool {
         let is_asked = self.is_auto
             || self
                 .stacks
@@ -148,17 +154,18 @@ impl Mover {
         let leaving = self.leaving_types();
         let is_candidate = |type_name: &ResourceType| {
             leaving.contains(type_name)
-                && counts(type_name)
-                && (is_asked || self.returns_by_itself(type_name))
+                && includes_type(type_name)
+                && (is_asked || self.moves_back_in_rollback(type_name))
         };
         let has_vacancy =
             |stack: &MovingStack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate));
         !leaving.is_empty() && self.stacks.iter().any(has_vacancy)
     }
 
-    /// Whether this is a rollback, and the type a setting that cannot exist twice. A deploy may have deleted one in a stack and
-    /// created it in a later one, and on the way back the create would come first.
-    fn returns_by_itself(&self, type_name: &ResourceType) -> bool {
+    /// Whether the run is a rollback, and the type is a setting that cannot exist twice. Such a resource moves
+    /// without being asked to: the deploy may have deleted it in one stack and created it in a later one, and the
+    /// rollback would run the create first.
+    fn moves_back_in_rollback(&self, type_name: &ResourceType) -> bool {
         let is_setting = facts(type_name).identity.is_attachment
             || schema::is_expanded(type_name)
             || has_existence_check(type_name);
@@ -174,34 +181,36 @@ impl Mover {
 
     /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
     pub fn evaluate(&self, stack: &UnplannedStack, imports: &Imported) -> Result<(Vec<Newcomer>, Listings)> {
-        let Some(own) = self.stacks.iter().find(|other| other.key == *stack.key()) else {
+        let Some(moving_stack) = self.stacks.iter().find(|other| other.key == *stack.key()) else {
             return Ok(Default::default());
         };
         let tree = stack.tree()?;
         let leaving = self.leaving_types();
-        let known = ValueSources { resources: &RecordedSoFar(&own.record), imports };
+        let sources = ValueSources { resources: &RecordedSoFar(&moving_stack.record), imports };
         let needs = tree.dependencies()?;
         let newcomer = |address: &ResourceAddress| {
-            let type_name = own
+            let type_name = moving_stack
                 .vacancy(address)
                 .filter(|type_name| leaving.contains(*type_name) && !stack.existing.contains_key(address))?;
             let schema = provider::schema_of(type_name).ok()?;
+
             // The plan reports what cannot be evaluated.
-            let properties = tree.properties(address, known).ok()?;
-            let tags = tree.tags(&address.stack(), known).ok()?;
+            let properties = tree.properties(address, sources).ok()?;
+            let tags = tree.tags(&address.stack(), sources).ok()?;
             let mut desired = stack_plan::with_stack_tags(&schema, properties.into_preview(), &tags);
             schema::coerce(&schema, &mut desired);
             let needs = needs.get(address).cloned().unwrap_or_default();
-            Some(Newcomer { key: own.key.clone(), id: address.clone(), desired, needs })
+            Some(Newcomer { key: moving_stack.key.clone(), id: address.clone(), desired, needs })
         };
-        let listings = tree
-            .stacks()
-            .map(|(path, _)| Ok((path.record_key(&own.key), exports::listing(&tree.outputs(path, known)?))));
-        Ok((own.wanted.keys().filter_map(newcomer).collect(), listings.collect::<Result<_>>()?))
+
+        let listings = tree.stacks().map(|(path, _)| {
+            Ok((path.record_key(&moving_stack.key), exports::listing(&tree.outputs(path, sources)?)))
+        });
+        Ok((moving_stack.wanted.keys().filter_map(newcomer).collect(), listings.collect::<Result<_>>()?))
     }
 
-    /// Moves each resource that is equal to exactly one of the `newcomers`, if that is equal to no other. Returns whether there
-    /// were any. Then the stacks have to be evaluated again.
+    /// Moves each removed resource that matches exactly one of the `newcomers`, unless that newcomer has another
+    /// match. Returns whether anything moved, in which case the stacks have to be evaluated again.
     pub fn move_equal(&mut self, newcomers: &[Newcomer]) -> bool {
         let (mut moves, ambiguities, blocked) =
             choose(self.pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)));
@@ -209,7 +218,7 @@ impl Mover {
         self.blocked = blocked;
         // A resource that can have only one owner may move only if it keeps that owner, which only the plans
         // can tell.
-        self.postponed = moves.extract_if(.., |found| is_exclusive(&found.type_name)).collect();
+        self.postponed = moves.extract_if(.., |candidate| is_exclusive(&candidate.type_name)).collect();
         let has_moved = !moves.is_empty();
         self.make(moves);
         has_moved
@@ -221,33 +230,38 @@ impl Mover {
         self.move_with_owners(plans) || self.move_snapshots(newcomers, plans)
     }
 
-    /// Moves the snapshots that still show their sources after `plans`. Lambda would refuse a second version of an unchanged
-    /// function. A deployment of an API moves only if it keeps its logical id. Returns whether there were any.
+    /// Moves the snapshots that still match their sources after `plans`, because Lambda would refuse a second version
+    /// of an unchanged function. A deployment of an API moves only if it keeps its logical id. Returns whether any
+    /// moved.
     fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
         let is_current = |removed: RemovedResource<'_>, added: AddedResource<'_>, _| {
             let RemovedResource { id, state, .. } = removed;
             let AddedResource { target, new } = added;
             let keeps_id = id.logical_id() == new.id.logical_id();
             let is_of_api = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
-            // If the resource state does not tell what it has captured, only a move of something else
-            // explains its new logical id.
+
+            // If the record does not say what the snapshot has captured, its new logical id may stand for new
+            // content. Only the move of another resource is a different explanation.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
             let plan = if is_comparable && (keeps_id || !is_of_api) {
                 plans.iter().find(|plan| plan.key == target.key)
             } else {
                 None
             };
+
             let capture = plan.zip(Capture::for_snapshot(state, &new.needs));
             match capture.and_then(|(plan, capture)| capture.freshness(state, &target.record, &plan.applies))
             {
                 Some(Freshness::Current) => true,
-                // The deploy replaces such a snapshot if its source does change, which the stack that it leaves would not expect.
+                // The source may change. The deploy then replaces the snapshot, which its old stack would not expect,
+                // so it moves only within a stack.
                 Some(Freshness::Doubtful(_)) => {
                     has_hashed_id(&new.id, state.type_name()) && target.record.view(id).is_some()
                 }
                 Some(Freshness::Outdated(_)) | None => false,
             }
         };
+
         let (moves, ..) = choose(self.pairs(newcomers, is_current));
         let has_moved = !moves.is_empty();
         self.make(moves);
@@ -261,23 +275,28 @@ impl Mover {
         if likeness == Likeness::InRenamedStack {
             return !has_hashed_id(id, state.type_name());
         }
+
         if snapshot(state.type_name()).is_some()
             || source.pinned.contains(id)
             || target.pinned.contains(&new.id)
         {
             return false;
         }
+
         let is_in_stage = source.stage.is_some() && source.stage == target.stage;
         if self.is_auto && is_in_stage || source.successor.as_ref() == Some(&target.key.stack) {
             return true;
         }
+
         if likeness == Likeness::SameName
             && source.key != target.key
-            && self.returns_by_itself(state.type_name())
+            && self.moves_back_in_rollback(state.type_name())
         {
             return true;
         }
-        // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
+
+        // A resource that configures another one follows the move of that resource, if it cannot exist twice or
+        // cannot stay.
         let is_bound = likeness == Likeness::SameName
             || companion(state.type_name()).is_some()
             || source.reason.leaves();
@@ -290,10 +309,11 @@ impl Mover {
         is_bound && !holds_data(state.type_name()) && state.depends_on().any(has_moved)
     }
 
+    /// Returns all eligible pairs of a removed resource and a similar added one.
     fn pairs(
         &self,
         newcomers: &[Newcomer],
-        counts: impl Fn(RemovedResource<'_>, AddedResource<'_>, Likeness) -> bool,
+        is_eligible: impl Fn(RemovedResource<'_>, AddedResource<'_>, Likeness) -> bool,
     ) -> Vec<Pair<'_>> {
         let mut pairs = Vec::new();
         for source in &self.stacks {
@@ -305,7 +325,7 @@ impl Mover {
                     });
                     if let Some(target) = target
                         && let Some(likeness) = likeness(removed, new)
-                        && counts(removed, AddedResource { target, new }, likeness)
+                        && is_eligible(removed, AddedResource { target, new }, likeness)
                     {
                         let distance = match (source.key == target.key, id.stack() == new.id.stack()) {
                             (true, true) => Distance::WithinTemplate,
@@ -314,7 +334,7 @@ impl Mover {
                         };
                         pairs.push(Pair {
                             rank: (likeness, distance),
-                            found: describe(source, id, target, &new.id, &state),
+                            candidate: describe(source, id, target, &new.id, &state),
                             source,
                             obstacle: self.obstacle(source, id, &state, target),
                         });
@@ -332,43 +352,51 @@ fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, St
     let mut ambiguities = Vec::new();
     let mut blocked = Vec::new();
     while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
-        let now: Vec<_> = pairs.extract_if(.., |pair| pair.rank == strongest).collect();
-        for pair in &now {
+        let strongest_pairs: Vec<_> = pairs.extract_if(.., |pair| pair.rank == strongest).collect();
+        for pair in &strongest_pairs {
             // Every pair overlaps with itself, so a count of one means that it has no rival.
-            if now.iter().filter(|other| pair.found.overlaps(&other.found)).count() == 1 {
+            if strongest_pairs.iter().filter(|other| pair.candidate.overlaps(&other.candidate)).count() == 1 {
                 match &pair.obstacle {
-                    Some(why) => blocked.push((pair.found.clone(), why.clone())),
-                    None => moves.push(pair.found.clone()),
+                    Some(why) => blocked.push((pair.candidate.clone(), why.clone())),
+                    None => moves.push(pair.candidate.clone()),
                 }
             } else {
-                note(&mut ambiguities, pair);
+                add_to_ambiguities(&mut ambiguities, pair);
             }
         }
-        // Ambiguous and blocked pairs use up their places too. Otherwise a weaker match would win in the next
+
+        // Ambiguous and blocked pairs also use up their resources. Otherwise a weaker match would win in the next
         // round.
-        pairs.retain(|pair| now.iter().all(|other| !pair.found.overlaps(&other.found)));
+        pairs.retain(|pair| strongest_pairs.iter().all(|other| !pair.candidate.overlaps(&other.candidate)));
     }
     (moves, ambiguities, blocked)
 }
 
-fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>) {
-    let is_it = |ambiguity: &&mut Ambiguity| {
-        ambiguity.key.region == found.region
-            && (ambiguity.from.contains(&found.from) || ambiguity.to.contains(&found.to))
+fn add_to_ambiguities(ambiguities: &mut Vec<Ambiguity>, Pair { candidate, source, .. }: &Pair<'_>) {
+    let shares_resource = |ambiguity: &&mut Ambiguity| {
+        ambiguity.key.region == candidate.region
+            && (ambiguity.from.contains(&candidate.from) || ambiguity.to.contains(&candidate.to))
     };
-    let Some(known) = ambiguities.iter_mut().find(is_it) else {
-        let from = vec![found.from.clone()];
-        let to = vec![found.to.clone()];
-        ambiguities.push(Ambiguity { type_name: found.type_name.clone(), from, to, key: source.key.clone() });
+    let Some(existing) = ambiguities.iter_mut().find(shares_resource) else {
+        let from = vec![candidate.from.clone()];
+        let to = vec![candidate.to.clone()];
+        ambiguities.push(Ambiguity {
+            type_name: candidate.type_name.clone(),
+            from,
+            to,
+            key: source.key.clone(),
+        });
         return;
     };
-    for (list, location) in [(&mut known.from, &found.from), (&mut known.to, &found.to)] {
+
+    for (list, location) in [(&mut existing.from, &candidate.from), (&mut existing.to, &candidate.to)] {
         if !list.contains(location) {
             list.push(location.clone());
         }
     }
 }
 
+/// Returns how alike a removed and an added resource are, or `None` if the one cannot become the other.
 fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let RemovedResource { source, id, state } = removed;
     let type_name = state.type_name();
@@ -382,13 +410,16 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
         before,
         desired: &new.desired,
     };
+
     // A move would not save a resource that the deploy has to replace anyway.
     if matches!(change.required(), RequiredChange::Replace { .. }) {
         return None;
     }
+
     if source.key != new.key && super::is_bound_to_its_place(state, &new.desired) {
         return None;
     }
+
     let identities = |properties: &Value| {
         identity::described(type_name, properties)
             .into_iter()
@@ -398,14 +429,17 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     if id == new.id && source.successor.as_ref() == Some(&new.key.stack) {
         return Some(Likeness::InRenamedStack);
     }
-    let named = identities(before);
-    // A name that no update can change is the same by now, and so is the parent in which it is unique.
+
+    let identities_before = identities(before);
+    // A create-only name is equal here, since a difference would need a replacement. So is the parent that scopes the
+    // name.
     let has_fixed_name = before["Name"].is_string()
         && schema.create_only.contains(&PropertyPath::new(["Name"]))
         || !stack_plan::fixed_identity(&schema, before, &new.desired).is_empty();
-    if has_fixed_name || !named.is_empty() && named == identities(&new.desired) {
+    if has_fixed_name || !identities_before.is_empty() && identities_before == identities(&new.desired) {
         return Some(Likeness::SameName);
     }
+
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
     let mut differing = changed(type_name, before, &new.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
@@ -414,6 +448,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let is_tags = |name: &String| {
         schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
     };
+
     match differing.as_slice() {
         [] if has_same_nested_id => Some(Likeness::SameNestedId),
         [only] if is_tags(only) && has_same_nested_id => Some(Likeness::SameNestedIdButForTags),

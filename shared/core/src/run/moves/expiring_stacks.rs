@@ -1,4 +1,8 @@
-//! Keeps resources that were meant to last out of stacks that expire, and lets the others expire wherever they move.
+//! The rules for resources that move between stacks when a stack has an expiry, after which cdkd destroys it.
+//!
+//! A permanent resource must not end up in an expiring stack, so planning refuses such a move or import. A temporary
+//! resource should still expire after a move, so a new stack inherits the expiry of the stacks that its resources
+//! leave.
 
 use crate::error::{Code, Error};
 use crate::run::documents::config::StackConfig;
@@ -7,7 +11,7 @@ use crate::run::stack::{UnplannedStack, note_deploy};
 use crate::state::{Deploy, Record};
 use crate::timestamp::Timestamp;
 
-/// Gives new stacks the expiry of those from which their resources come.
+/// Gives each new stack the expiry of the stacks from which its resources come.
 pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
     if moves.is_empty() {
         return;
@@ -23,7 +27,8 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
     }
 }
 
-/// Writes an inherited expiry into a record. An expiry counts only together with the app that has asked for it.
+/// Writes an inherited expiry into a record. The app is written too, because an expiry applies only to the app that
+/// set it.
 pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: Timestamp) {
     if let Some(deploy) = record.deploy() {
         record.set_deploy(&Deploy {
@@ -34,7 +39,8 @@ pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: Tim
     }
 }
 
-/// Returns the expiry of a stack whose first record begins with moves, if all of them come from expiring stacks of its own app.
+/// Returns the expiry that a new stack inherits, if all resources that move into it come from expiring stacks of its
+/// app.
 fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[Move]) -> Option<Timestamp> {
     let config = &stack.stack.inputs.config;
     if stack.on_record || !stack.existing.is_empty() {
@@ -48,7 +54,7 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
 
         let is_same_app =
             deploy.app.as_ref().map(|app| &app.name) == config.app.as_ref().map(|app| &app.name);
-        // Whoever takes a resource out of a stack that stays may mean to save it.
+        // If the old stack stays in the app, the user may be moving the resource out to save it from the expiry.
         let is_meant_to_expire = source.reason().leaves() || config.expiry.is_some();
         if !is_same_app || !is_meant_to_expire {
             return None;
@@ -62,7 +68,7 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
     }
 }
 
-/// Returns an error for each resource that is imported into a stack which expires, or moves there from one that does not.
+/// Returns an error for each resource that is imported into an expiring stack, or moves there from a permanent stack.
 pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
     let hint = "deploy with `--expire-in never` to remove the expiry, or put the resource into another stack";
     let lasts =
@@ -71,6 +77,7 @@ pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
     for stack in stacks.iter().filter(|stack| stack.stack.inputs.config.expires_at(&stack.record).is_some()) {
         let key = stack.key();
         let is_lasting = |moved: &&Move| stacks.iter().filter(|stack| moved.leaves(stack.key())).all(lasts);
+
         for Move { from, .. } in
             moves.iter().filter(|moved| moved.enters(key) && !moved.leaves(key)).filter(is_lasting)
         {
@@ -80,6 +87,7 @@ pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
             );
             errors.push(Error::new(Code::CannotMove, message).hint(hint));
         }
+
         for id in stack.existing.keys().filter(|id| stack.record.view(id).is_none()) {
             let message = format!(
                 "{key} cannot adopt the existing resource `{id}`, because the stack is set to expire, and the resource \

@@ -1,6 +1,8 @@
-//! A stack that the app no longer has takes part in a run if a mapping file moves resources out of it, or if its move with a
-//! stack of the run is not finished. It is deployed with an empty template,
-//! so its exports and imports end as in every deploy, and its record is deleted once it is empty.
+//! The rules for a *former stack*: a deployed stack that the app no longer has, but from which resources move.
+//!
+//! Such a stack takes part in a run if a mapping file moves resources out of it, or if an earlier move between it and
+//! a stack of the run is unfinished. It is deployed with an empty template, so its exports and imports end as in
+//! every deploy, and its record is deleted once it is empty.
 
 use super::{Mover, MovingStack};
 use crate::address::ResourceAddress;
@@ -15,22 +17,28 @@ use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 
 /// How many resources a refusal names.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
-/// Whether a stack that the app does not have is needed to finish or roll back a move with a stack of the run. Otherwise it may belong to
-/// another app by now.
-pub fn is_needed(name: &StackName, record: &Record, selected: &SelectedStack, own: &Record) -> bool {
+/// Whether the former stack `name` is needed to finish or roll back a move with the `selected` stack. If not, it is
+/// left alone, because it may belong to another app by now.
+pub fn is_needed(
+    name: &StackName,
+    record: &Record,
+    selected: &SelectedStack,
+    selected_record: &Record,
+) -> bool {
     record.move_partners().contains(&selected.name)
-        || own
+        || selected_record
             .departures()
             .iter()
             .any(|(left, to)| to.stack == *name && selected.has_resource(left.address()))
 }
 
 impl Mover {
-    /// Refuses to delete the resources that no move takes out of a former stack. If the mapping renames the
-    /// whole stack, or the stack was never deployed, they may go, but those with data only if they are
-    /// `allowed`.
+    /// Refuses to delete the resources that would remain in a former stack after the moves.
+    ///
+    /// They may be deleted if the mapping renames the whole stack, or if the stack was never deployed successfully.
+    /// Even then, a resource with data must be named in `allowed`.
     pub(super) fn refusals_of_former_stacks(&self, allowed: &[String]) -> Vec<Error> {
         let former = self.stacks.iter().filter(|stack| stack.reason == StackReason::MoveSource);
         former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
@@ -40,20 +48,23 @@ impl Mover {
         let name = &stack.key.stack;
         let deploy = stack.record.deploy().unwrap_or_default();
         let departures = stack.record.departures();
-        let mut left: Vec<_> = stack.record.resource_states().collect();
-        left.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
-        let keep_data = |left: &mut Vec<(&ResourceAddress, &ResourceState)>| {
-            left.retain(|(id, state)| {
+        let mut remaining: Vec<_> = stack.record.resource_states().collect();
+        remaining.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
+
+        // Keeps only the resources whose data would be lost, and returns the flags that would allow that.
+        let narrow_to_data_losses = |remaining: &mut Vec<(&ResourceAddress, &ResourceState)>| {
+            remaining.retain(|(id, state)| {
                 holds_data(state.type_name()) && !allowed.contains(&stack.location(id).to_string())
             });
+
             let flags: Vec<_> =
-                left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.location(id))).collect();
+                remaining.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.location(id))).collect();
             flags.join(" ")
         };
         let (why, hint) = match &stack.successor {
             None if !stack.record.was_deployed() && departures.is_empty() => (
                 "its failed first deploy left resources that may hold data:".to_owned(),
-                format!("keep these resources in the app, or allow the loss of their data with `{}`", keep_data(&mut left)),
+                format!("keep these resources in the app, or allow the loss of their data with `{}`", narrow_to_data_losses(&mut remaining)),
             ),
             None => {
                 let moved = self.moves.iter().find(|moved| moved.leaves(&stack.key)).map(|moved| &moved.to);
@@ -82,14 +93,17 @@ impl Mover {
                 format!("the stack that replaces it, `{new}`, has no match for these resources with data:"),
                 format!(
                     "list their moves in the mapping file, and keep their physical names; or allow the loss of their data with `{}`",
-                    keep_data(&mut left)
+                    narrow_to_data_losses(&mut remaining)
                 ),
             ),
         };
-        let ids: Vec<String> = left.iter().map(|(id, _)| format!("`{id}`")).collect();
-        let message =
-            format!("the app no longer has the stack `{name}`, and {why} {}", abridged(&ids, NAMED, ", "));
-        // `keep_data` may have emptied the list. Then no data is at stake, and nothing is refused.
+
+        let ids: Vec<String> = remaining.iter().map(|(id, _)| format!("`{id}`")).collect();
+        let message = format!(
+            "the app no longer has the stack `{name}`, and {why} {}",
+            abridged(&ids, MAX_LISTED, ", ")
+        );
+        // `narrow_to_data_losses` may have emptied the list. Then no data is at stake, and nothing is refused.
         (!ids.is_empty()).then(|| Error::new(Code::CannotMove, message).hint(hint))
     }
 }

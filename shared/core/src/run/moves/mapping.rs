@@ -1,4 +1,7 @@
-//! The entries of mapping files, as they concern one account and region.
+//! Parses the mapping files of `--moves`, in which users list renamed and moved resources as for `cdk refactor`.
+//!
+//! An entry such as `"Old.Table": "New.Table"` moves one resource, and `"Old": "New"` renames a whole stack. The
+//! selection of stacks and the planning of moves use the entries for the account and region of the run.
 
 use std::collections::BTreeSet;
 
@@ -49,17 +52,21 @@ pub struct Mapping {
 }
 
 impl Mapping {
+    /// Parses the entries, and separates those for this account and region from the others.
+    ///
     /// # Errors
-    /// Returns `InvalidInput` for an entry that names no place.
+    /// Returns `InvalidInput` for an entry that is not of the form `Stack.LogicalId` or `Stack`.
     pub fn new(wanted: &MoveResources, account: &Account, region: &Region) -> Result<Self> {
         let mut mapping = Self::default();
-        for Environment { account: of_account, region: of_region, resources } in &wanted.environments {
-            let is_own = of_account.as_ref().is_none_or(|own| own == account.as_str())
-                && of_region.as_ref().is_none_or(|own| own.eq_ignore_ascii_case(region.as_str()));
-            let name = [of_account, of_region].into_iter().flatten().cloned().collect::<Vec<_>>().join("/");
+        for Environment { account: entry_account, region: entry_region, resources } in &wanted.environments {
+            let is_for_run = entry_account.as_ref().is_none_or(|named| named == account.as_str())
+                && entry_region.as_ref().is_none_or(|named| named.eq_ignore_ascii_case(region.as_str()));
+            let name =
+                [entry_account, entry_region].into_iter().flatten().cloned().collect::<Vec<_>>().join("/");
+
             for (from, to) in resources {
                 let entry = Entry::parse(from, to)?;
-                if !is_own {
+                if !is_for_run {
                     mapping.foreign.push((entry, name.clone()));
                 } else if !mapping.own.contains(&entry) {
                     mapping.own.push(entry);
@@ -69,8 +76,9 @@ impl Mapping {
         Ok(mapping)
     }
 
-    /// Returns where an entry leads. A file may have the moves of several deploys, so further entries are followed until they
-    /// reach a place that the app has. If none does, it is the place in the entry.
+    /// Returns the final destination of an entry. A file may have the moves of several deploys, such as A to B and B
+    /// to C. So the entries are followed until they reach a location that the app has. If they never do, the result
+    /// is `entry.to`.
     pub fn destination(
         &self,
         entry: &Entry,
@@ -88,7 +96,7 @@ impl Mapping {
         chain.find(is_in_app).unwrap_or_else(|| entry.to.clone())
     }
 
-    /// Returns the stacks out of which resources move into `selected` ones, each with these.
+    /// Returns a pair (source, target) for each unselected stack from which resources move into a `selected` stack.
     pub fn sources(&self, selected: &BTreeSet<&StackName>) -> Vec<(StackName, StackName)> {
         let is_selected = |location: &ResourceLocation| selected.contains(&location.stack);
         let pairs = self.own.iter().map(|entry| (entry, self.destination(entry, is_selected)));
@@ -97,19 +105,19 @@ impl Mapping {
         pairs.into_iter().collect()
     }
 
-    /// Whether there is something left to do for a stack that the app no longer has. `record` has the
-    /// resource states of its nested stacks too.
+    /// Whether a stack that the app no longer has still has moves to make or to finish. `record` includes the
+    /// resources of its nested stacks.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
         let has_left =
             |address: &ResourceAddress| record.departures().iter().any(|(left, _)| left.address() == address);
-        let is_open = |Entry { from, .. }: &Entry| {
+        let is_unfinished = |Entry { from, .. }: &Entry| {
             from.address().is_empty() || record.view(from.address()).is_some() || has_left(from.address())
         };
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)
-            || self.own.iter().any(|entry| entry.from.stack == *stack && is_open(entry))
+            || self.own.iter().any(|entry| entry.from.stack == *stack && is_unfinished(entry))
     }
 
-    /// Whether the mapping only takes single resources out of a stack, and all of them into these stacks.
+    /// Whether the mapping moves only single resources out of `stack`, and all of them to the stacks in `into`.
     pub(crate) fn only_takes_parts(&self, stack: &StackName, into: &BTreeSet<&StackName>) -> bool {
         let mut entries = self.own.iter().filter(|entry| entry.from.stack == *stack);
         entries.all(|entry| !entry.renames_stack() && into.contains(&entry.to.stack))

@@ -1,10 +1,13 @@
-//! Decides which resources get another logical id or stack, instead of being deleted and created (requirement P33).
+//! Decides which resources *move* to another logical id or stack, instead of being deleted and created (requirement
+//! P33). A move changes only the state records, not the resource in AWS.
 //!
-//! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. The properties of
-//! other resources then have values, and can be compared in the next round. [`changes`] makes the same moves in the real records.
+//! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. References
+//! to the moved resource then resolve, so the resources that use it can be compared in the next round. Moves come
+//! from a rollback, from an earlier run that was interrupted, from mapping files (`requested`), and from finding
+//! equal resources (`equal`).
 //!
-//! The function `resolve` decides, `save-state` writes the records, and `lifecycle::between_stacks::moves` protects the resources in between. `former`
-//! handles renamed stacks.
+//! The function `resolve` decides the moves, `save-state` writes them to the real records with [`changes`], and
+//! `lifecycle::between_stacks::moves` protects the resources in between. `former` handles renamed stacks.
 
 pub mod changes;
 mod equal;
@@ -56,10 +59,10 @@ pub struct Move {
     #[serde(rename = "type")]
     pub type_name: ResourceType,
     pub physical_id: PhysicalId,
-    /// The `AWS::StackId` of each nested stack around the new place, by its path.
+    /// The `AWS::StackId` of each nested stack that encloses the destination, by its path.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub nested: IndexMap<StackPath, String>,
-    /// Whether the resource that is at the new place has to make room. It then waits for its delete.
+    /// Whether a resource that is already at the destination has to make room. It then becomes a pending delete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub displaces: bool,
 }
@@ -73,7 +76,8 @@ impl Move {
         self.region == key.region && self.to.stack == key.stack
     }
 
-    /// Returns the move that reverses this one. What the run has created and retained at the old place makes room.
+    /// Returns the move that reverses this one. It displaces any resource that the run has created at the old
+    /// location and retained.
     #[must_use]
     pub fn reversed(&self) -> Self {
         Self {
@@ -85,16 +89,17 @@ impl Move {
         }
     }
 
+    /// Whether the resource moves to another stack.
     fn crosses(&self) -> bool {
         self.from.stack != self.to.stack
     }
 
-    /// Whether both moves have the same old place or the same new one.
+    /// Whether both moves have the same source or the same destination.
     fn overlaps(&self, other: &Self) -> bool {
         self.region == other.region && (self.from == other.from || self.to == other.to)
     }
 
-    /// Returns the move as the document of a plan has it.
+    /// Returns the move in the form in which plans show it.
     pub fn shown(&self) -> crate::stack_plan::view::MoveView {
         crate::stack_plan::view::MoveView {
             from: (&self.from).into(),
@@ -104,14 +109,16 @@ impl Move {
         }
     }
 
-    /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
+    /// Refuses a move to another stack if the same deploy replaces the resource. Its former stack may still use it.
     ///
-    /// A [snapshot](crate::stack_plan::changes::snapshots) has to follow its source, which may change as it moves. The clean-up deletes the old
-    /// one once the former stack has let go of it.
+    /// A [snapshot](crate::stack_plan::changes::snapshots), such as a Lambda version, is exempt. It has to follow its
+    /// source, which may change as it moves. The clean-up deletes the old snapshot once the former stack has given it
+    /// up.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         if !self.crosses() || !self.enters(&plan.key) || has_sources(&self.type_name) {
             return Ok(());
         }
+
         let Some(step) = plan.applies.iter().find(|step| step.id == self.to.address()) else {
             return Ok(());
         };
@@ -120,6 +127,7 @@ impl Move {
             (Operation::Update, Some(before)) if is_bound_to_its_place(before, &step.desired) => "may",
             _ => return Ok(()),
         };
+
         let why =
             format!("the same deploy changes {}, which {outcome} replace the resource", step.why.join(", "));
         Err(refused(&self.from, &self.to, &why)
@@ -127,9 +135,9 @@ impl Move {
     }
 }
 
-/// Whether a resource without data gets other properties that may need a new one, as an EventBridge rule does
-/// on another event bus. The old one has to be deleted in its own stack, before what it is built on there.
-/// For a resource with data, the update is worth a try.
+/// Whether a resource without data gets properties that may need a replacement, as an EventBridge rule does on
+/// another event bus. Such a resource cannot move: it has to be deleted in its own stack, before its dependencies
+/// there. For a resource with data, the update is worth a try.
 fn is_bound_to_its_place(state: &ResourceState, desired: &serde_json::Value) -> bool {
     let type_name = state.type_name();
     !holds_data(type_name)
@@ -154,15 +162,15 @@ pub(crate) fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> E
     Error::new(Code::CannotMove, message).hint(hint)
 }
 
-/// What a run does about moves.
+/// The outcome of planning the moves of a run.
 #[derive(Debug, Default)]
 pub struct Moves {
-    /// The moves that it makes.
+    /// The moves that the run makes.
     pub decided: Vec<Move>,
-    /// Only in a dry run: the moves that `auto` would add.
+    /// Only in a dry run: the moves that `--moves auto` would add.
     pub offered: Vec<Move>,
     pub ambiguities: Vec<Ambiguity>,
-    /// What refuses the run, whatever its plans are.
+    /// The errors that refuse the run, regardless of the plans of its stacks.
     pub refusals: Vec<Error>,
     pub unmade: UnmadeEntries,
 }
@@ -173,7 +181,7 @@ impl Moves {
         self.decided.iter().any(|moved| moved.leaves(key) || moved.enters(key))
     }
 
-    /// Returns what is said with a stack about the entries of mapping files that the run does not make.
+    /// Returns the notes to show with a stack about the entries of mapping files that the run skips.
     pub fn notes(&self, key: &RecordKey) -> Vec<String> {
         self.unmade.notes.get(key).cloned().unwrap_or_default()
     }
@@ -188,14 +196,16 @@ impl Moves {
 }
 
 #[derive(Clone, Debug)]
+/// A stack of the run, with a copy of its record in which the moves are made.
 struct MovingStack {
     key: RecordKey,
     reason: StackReason,
-    /// The stage of the stack, unless it is deployed with the template of its last deploy.
+    /// The CDK stage of the stack. It is `None` if the stack is deployed with the template of its last deploy.
     stage: Option<String>,
     /// The new name of a stack that a mapping file renames as a whole.
     successor: Option<StackName>,
-    /// The old and new ids of the resources that move only if a mapping file says so. Retired exports keep theirs in place.
+    /// The old and new ids of the resources that move only if a mapping file says so. They include the resources
+    /// behind retired exports (exports that have left the template, but stay for their importers).
     pinned: BTreeSet<ResourceAddress>,
     record: Record,
     /// The types of the resources that the templates have, by their ids.
@@ -205,11 +215,54 @@ struct MovingStack {
     /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
     /// templates no longer have these ids.
     strays: Vec<(ResourceAddress, ResourceState)>,
-    /// In a rollback, the resources to which the stack goes back.
+    /// In a rollback, the resources that the stack had at the point to which it returns.
     earlier_resources: Option<ResourceIdentities>,
 }
 
 impl MovingStack {
+    fn new(stack: &UnplannedStack) -> Result<Self> {
+        let tree = stack.tree()?;
+        let config = &stack.stack.inputs.config;
+
+        let mut wanted = IndexMap::new();
+        for id in tree.dependencies()?.into_keys().filter(|id| is_wanted_in(&tree, id)) {
+            let type_name = tree.resource(&id).map(|(_, resource)| resource.type_name.clone());
+            if let Some(type_name) = type_name {
+                wanted.insert(id, type_name);
+            }
+        }
+
+        let retired = if Safeguard::PinRetiredResources.is_on() {
+            stack.record.retired_exports()
+        } else {
+            BTreeMap::new()
+        };
+        let new_templates = tree.stacks().map(|(path, stack)| (path, &*stack.template));
+        let pinned_ids = new_templates
+            .chain(stack.deployed.templates.iter())
+            .flat_map(|(path, template)| pinned(path, template))
+            .chain(config.do_not_refactor.iter().cloned())
+            .chain(retired.into_values().flatten())
+            .collect();
+
+        // The assembly does not know the stage of a stack that has left the app.
+        let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
+        let nested = tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
+
+        Ok(Self {
+            key: stack.key().clone(),
+            reason: config.reason,
+            stage: config.repeated_revision.is_none().then(|| stage.clone()),
+            successor: None,
+            pinned: pinned_ids,
+            record: stack.record.clone(),
+            wanted,
+            nested: nested.collect(),
+            strays: Vec::new(),
+            earlier_resources: stack.rollback_resources().map(|rollback| rollback.resources.clone()),
+        })
+    }
+
     fn location(&self, address: &ResourceAddress) -> ResourceLocation {
         ResourceLocation::new(&self.key.stack, address)
     }
@@ -220,14 +273,15 @@ impl MovingStack {
         Some(RestoredStack { key: &self.key, record: &self.record, wanted: &self.wanted, earlier_resources })
     }
 
-    /// Returns the resource states that the templates do not have any more.
+    /// Returns the recorded resources that the templates no longer have. Each is deleted unless it moves.
     fn leavers(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
         let gone = self.record.addresses().filter(|id| !self.wanted.contains_key(*id));
         let strays = self.strays.iter().map(|(id, state)| (id, state.clone()));
         gone.filter_map(|id| Some((id, self.record.resource(id)?))).chain(strays)
     }
 
-    /// Returns the type of a resource that the templates have, and the record does not.
+    /// Returns the type of the resource at `address`, if the templates have it and the record does not. Such a
+    /// *vacancy* is filled by a create, unless a resource moves there.
     fn vacancy(&self, address: &ResourceAddress) -> Option<&ResourceType> {
         if self.record.view(address).is_some() { None } else { self.wanted.get(address) }
     }
@@ -243,58 +297,21 @@ pub struct Mover {
     /// Whether equal resources move although no mapping file lists them.
     pub is_auto: bool,
     pub moves: Vec<Move>,
-    /// What the last round could not decide.
+    /// The groups of equal resources for which the last round could not decide the moves.
     pub ambiguities: Vec<Ambiguity>,
     /// The moves of equal resources that something prevents, each with the reason.
     blocked: Vec<(Move, String)>,
-    /// The moves of equal resources that depend on what the plans do to their [owners].
+    /// The moves of equal resources that can be decided only with the plans; see [owners].
     postponed: Vec<Move>,
     /// The errors about the resources with data that a rollback cannot move back.
     unrestored: Vec<Error>,
 }
 
 impl Mover {
-    /// Begins with the moves that earlier runs have not finished. Each goes on or back, as the templates say.
+    /// Creates a mover, and makes the moves of a rollback and those that earlier runs have not finished. An
+    /// unfinished move is completed or reversed, depending on where the templates have the resource now.
     pub fn new(stacks: &[UnplannedStack]) -> Result<Self> {
-        let stack = |stack: &UnplannedStack| {
-            let tree = stack.tree()?;
-            let ids = tree.dependencies()?.into_keys().filter(|id| is_wanted_in(&tree, id));
-            let wanted = ids.filter_map(|id| {
-                tree.resource(&id)
-                    .map(|(_, resource)| resource.type_name.clone())
-                    .map(|type_name| (id, type_name))
-            });
-            let nested = tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
-            let templates = tree.stacks().map(|(path, stack)| (path, &*stack.template));
-            let templates = templates.chain(stack.deployed.templates.iter());
-            let config = &stack.stack.inputs.config;
-            // The assembly does not know the stage of a stack that has left the app.
-            let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
-            let retired = if Safeguard::PinRetiredResources.is_on() {
-                stack.record.retired_exports()
-            } else {
-                BTreeMap::new()
-            };
-            Ok(MovingStack {
-                key: stack.key().clone(),
-                reason: config.reason,
-                stage: config.repeated_revision.is_none().then(|| stage.clone()),
-                successor: None,
-                pinned: templates
-                    .flat_map(|(path, template)| pinned(path, template))
-                    .chain(config.do_not_refactor.iter().cloned())
-                    .chain(retired.into_values().flatten())
-                    .collect(),
-                record: stack.record.clone(),
-                wanted: wanted.collect(),
-                nested: nested.collect(),
-                strays: Vec::new(),
-                earlier_resources: stack
-                    .rollback_resources()
-                    .map(|rollback_resources| rollback_resources.resources.clone()),
-            })
-        };
-        let stacks = stacks.iter().map(stack).collect::<Result<_>>()?;
+        let stacks = stacks.iter().map(MovingStack::new).collect::<Result<_>>()?;
         let mut mover = Self {
             stacks,
             partners: Vec::new(),
@@ -306,6 +323,7 @@ impl Mover {
             postponed: Vec::new(),
             unrestored: Vec::new(),
         };
+
         mover.move_back();
         if Safeguard::ResumeMoves.is_on() {
             mover.make(mover.unfinished());
@@ -314,7 +332,7 @@ impl Mover {
         Ok(mover)
     }
 
-    /// Makes the moves with which a rollback returns resources to their earlier places.
+    /// Makes the moves with which a rollback returns resources to their earlier locations.
     fn move_back(&mut self) {
         let stacks: Vec<_> = self.stacks.iter().map(MovingStack::in_rollback).collect();
         let mut moves = Vec::new();
@@ -337,10 +355,11 @@ impl Mover {
         self.make(moves);
     }
 
-    /// Returns the stacks outside of the run for which a resource has left, from which one has come that may move on, or
-    /// that a mapping file names together with a stack of the run.
+    /// Returns the stacks outside of the run whose records are needed: the destinations of unfinished moves, the
+    /// former stacks of resources that may move again, and the stacks that a mapping file names together with a stack
+    /// of the run.
     pub fn partners(&self) -> Vec<RecordKey> {
-        let of = |stack: &MovingStack| {
+        let partners_of = |stack: &MovingStack| {
             let names: Vec<_> = stack.leavers().filter_map(|(_, state)| state.former_stack()).collect();
             let region = stack.key.region.clone();
             names
@@ -348,7 +367,8 @@ impl Mover {
                 .chain(stack.record.departures().into_iter().map(|(_, to)| to.stack))
                 .map(move |name| RecordKey::new(name, region.clone()))
         };
-        let mut keys: BTreeSet<RecordKey> = self.stacks.iter().flat_map(of).collect();
+
+        let mut keys: BTreeSet<RecordKey> = self.stacks.iter().flat_map(partners_of).collect();
         for (mapping, region) in &self.mappings {
             for entry in mapping.own.iter().chain(mapping.foreign.iter().map(|(entry, _)| entry)) {
                 let locations = [&entry.from, &entry.to];
@@ -362,43 +382,50 @@ impl Mover {
         keys.into_iter().filter(|key| self.stacks.iter().all(|stack| stack.key != *key)).collect()
     }
 
-    /// Takes the record of one of the [partners](Self::partners).
+    /// Adds the record of one of the [partners](Self::partners).
     pub fn know(&mut self, key: RecordKey, record: Record) {
         self.partners.push((key, record));
         self.find_strays();
     }
 
     fn record_of(&self, stack: &StackName, region: &Region) -> Option<&Record> {
-        let own = self.stacks.iter().map(|stack| (&stack.key, &stack.record));
-        let mut known = own.chain(self.partners.iter().map(|(key, record)| (key, record)));
-        known.find(|(key, _)| key.stack == *stack && key.region == *region).map(|(_, record)| record)
+        let in_run = self.stacks.iter().map(|stack| (&stack.key, &stack.record));
+        let mut records = in_run.chain(self.partners.iter().map(|(key, record)| (key, record)));
+        records.find(|(key, _)| key.stack == *stack && key.region == *region).map(|(_, record)| record)
     }
 
+    /// Updates the `strays` of all stacks.
     fn find_strays(&mut self) {
-        let of = |stack: &MovingStack| {
+        let strays_of = |stack: &MovingStack| {
             let has_arrived = |state: &ResourceState, to: &ResourceLocation| {
-                // It may have come back under another id, in a run that died before it could forget the departure.
+                // The resource may have come back under another id, in a run that died before it could remove the
+                // departure.
                 stack.record.owns(state)
                     || self.record_of(&to.stack, &stack.key.region).is_some_and(|moving| moving.owns(state))
             };
+
             let left = stack.record.departures().into_iter().filter(|(left, to)| {
                 !stack.wanted.contains_key(left.address()) && !has_arrived(&left.state, to)
             });
             left.map(|(left, _)| (left.address().clone(), left.state)).collect()
         };
-        let strays: Vec<_> = self.stacks.iter().map(of).collect();
-        self.stacks.iter_mut().zip(strays).for_each(|(stack, strays)| stack.strays = strays);
+        let strays: Vec<_> = self.stacks.iter().map(strays_of).collect();
+
+        for (stack, strays) in self.stacks.iter_mut().zip(strays) {
+            stack.strays = strays;
+        }
     }
 
-    /// Returns an error for each resource with data that was to move and does not: a deploy would delete it, or leave it without an
-    /// owner. `allowed` are the names of those whose data may go.
+    /// Returns an error for each resource with data that should move but cannot, because the deploy would delete it
+    /// or leave it without an owner. `allowed` names the resources whose data may be lost.
     pub fn refusals(&self, allowed: &[String]) -> Vec<Error> {
         let is_guarded = |type_name: &ResourceType, from: &ResourceLocation| {
             holds_data(type_name) && !allowed.contains(&from.to_string())
         };
-        let let_go = |from: &ResourceLocation| {
+        let allow_loss_hint = |from: &ResourceLocation| {
             format!("or allow the loss of its data with `--allow-data-loss {from}`")
         };
+
         let mut errors: Vec<Error> =
             self.ambiguities.iter().filter_map(|ambiguity| ambiguity.refusal(allowed)).collect();
         for (Move { from, to, .. }, why) in
@@ -406,9 +433,10 @@ impl Mover {
         {
             errors.push(
                 refused(from, to, why)
-                    .hint(format!("first deploy the app without this move, {}", let_go(from))),
+                    .hint(format!("first deploy the app without this move, {}", allow_loss_hint(from))),
             );
         }
+
         for stack in &self.stacks {
             let strays =
                 stack.strays.iter().filter(|(id, state)| is_guarded(state.type_name(), &stack.location(id)));
@@ -417,7 +445,7 @@ impl Mover {
                 let to = state.destination()?;
                 let hint = format!(
                     "deploy the old and the new stack together, and list the move with `--moves FILE`, {}",
-                    let_go(&from)
+                    allow_loss_hint(&from)
                 );
                 let message =
                     format!("an earlier deploy began to move `{from}` to `{to}`, but did not finish. This deploy does not complete \
@@ -425,13 +453,15 @@ impl Mover {
                 Some(Error::new(Code::CannotMove, message).hint(hint))
             }));
         }
+
         errors.extend(self.unrestored.iter().cloned());
         errors.extend(self.refusals_of_former_stacks(allowed));
         errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
         errors
     }
 
-    /// Refuses templates that have the old id of a resource which has arrived in another stack and does not go back.
+    /// Refuses a template that reuses the logical id of a resource whose move to another stack is not finished,
+    /// unless that resource moves back.
     fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
         if stack.reason.leaves() || stack.stage.is_none() {
             return Vec::new();
@@ -452,34 +482,38 @@ impl Mover {
         self.stacks.iter().map(|stack| &stack.record)
     }
 
+    /// Returns the moves that complete or reverse the interrupted moves of earlier runs.
     fn unfinished(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for stack in &self.stacks {
-            // The new stack may be deployed already. The move is open for as long as the old one has not let go.
+            // The new stack may be deployed already. The move is unfinished as long as the old stack has the
+            // departure.
             let origin = |state: &ResourceState| {
                 let former = state.former_stack()?;
                 let departures = self.record_of(&former, &stack.key.region)?.departures();
                 let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
                 Some(ResourceLocation::new(&former, left.address()))
             };
-            // An interrupted move can end in two ways. The resource goes back if the templates no longer have
-            // its new id, and it goes on if it has left but not arrived.
-            let back = stack.leavers().filter_map(|(id, state)| {
+
+            // An interrupted move can end in two ways. It is reversed if the templates no longer have the new id, and
+            // it is completed if the resource has left but not arrived.
+            let to_reverse = stack.leavers().filter_map(|(id, state)| {
                 let from = state.arrival().map(|arrival| arrival.from).or_else(|| origin(&state))?;
                 Some((id.to_owned(), from, state))
             });
-            let on = stack
+
+            let to_complete = stack
                 .record
                 .departures()
                 .into_iter()
                 .map(|(left, to)| (left.address().clone(), to, left.state));
-            for (id, to, state) in back.chain(on) {
+            for (id, to, state) in to_reverse.chain(to_complete) {
                 let Some(target) = self.stack(&stack.key.region, &to) else { continue };
-                let is_due = state.destination().is_none()
+                let is_unfinished = state.destination().is_none()
                     || !target.record.owns(&state) && !stack.wanted.contains_key(&id);
                 let is_taken =
                     moves.iter().any(|moved: &Move| moved.to == to && moved.region == stack.key.region);
-                if is_due
+                if is_unfinished
                     && !is_taken
                     && target.vacancy(to.address()) == Some(state.type_name())
                     && is_confirmed(&state)
@@ -495,7 +529,7 @@ impl Mover {
         self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == location.stack)
     }
 
-    /// Says why a resource state cannot move to a stack.
+    /// Returns the reason why a resource cannot move from `source` to `target`, if there is one.
     fn obstacle(
         &self,
         source: &MovingStack,
@@ -506,25 +540,31 @@ impl Mover {
         if state.type_name() == NESTED {
             return Some("it is a nested stack, and only the resources in it can move".to_owned());
         }
+
         if single_resource_stack::known_name(state.type_name(), state.properties()).is_some() {
             return Some("its EC2 instances are configured with the name of its current stack".to_owned());
         }
+
         if !is_confirmed(state) {
             return Some("an earlier deploy stopped while it was changing the resource".to_owned());
         }
+
         // The remaining obstacles concern which stack owns the resource, and a rename within a stack does not
         // change that.
         if source.key == target.key {
             return None;
         }
-        let own = identity::identities(address, state);
-        let shares = |other: &ResourceAddress, state: &ResourceState| {
-            other != address && !identity::identities(other, state).is_disjoint(&own)
+
+        let identities = identity::identities(address, state);
+        let is_same_physical_resource = |other: &ResourceAddress, state: &ResourceState| {
+            other != address && !identity::identities(other, state).is_disjoint(&identities)
         };
-        if let Some((other, _)) = source.record.resource_states().find(|(other, state)| shares(other, state))
+        if let Some((other, _)) =
+            source.record.resource_states().find(|(other, state)| is_same_physical_resource(other, state))
         {
             return Some(format!("`{other}` refers to the same physical resource"));
         }
+
         let former = state.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
         is_unfinished.then(|| format!("its earlier move from the stack `{former}` is not finished"))
@@ -535,6 +575,7 @@ impl Mover {
         if moves.is_empty() {
             return;
         }
+
         self.moves.extend(moves);
         // Passing the earlier moves again does no harm, because a move that is made yields no change.
         for MovingStack { key, record, .. } in &mut self.stacks {
@@ -542,6 +583,7 @@ impl Mover {
                 change.apply(record);
             }
         }
+
         let left: Vec<_> = self
             .stacks
             .iter()
@@ -567,6 +609,7 @@ fn is_confirmed(state: &ResourceState) -> bool {
     !state.is_unfinished() && !state.is_doubtful()
 }
 
+/// Builds the move of a resource from `source` to `target`.
 fn describe(
     source: &MovingStack,
     from: &ResourceAddress,

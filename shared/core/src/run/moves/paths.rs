@@ -1,7 +1,8 @@
-//! Replaces the construct paths in a mapping file by stacks and logical ids.
+//! Translates the construct paths in a mapping file of `--moves` into stack names and logical ids, for example
+//! `Prod/Data/Table` into `Prod-Data.TableCD117FA1`. This happens before the moves are planned.
 //!
-//! A path that leads nowhere becomes a place that no stack has. So the rules for logical ids decide whether its entry is stale, and only
-//! gets a warning, or is a mistake that would delete a resource.
+//! A path that matches no resource becomes a location that no stack has. The rules for logical ids then decide
+//! whether its entry is stale, and only gets a warning, or is a mistake that would delete a resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -26,7 +27,7 @@ pub fn stacks_to_read(moves: &MoveResources, app: &Selection) -> BTreeSet<Record
     stacks
 }
 
-/// Writes all entries with the names of stacks and with logical ids.
+/// Rewrites all entries so that they have stack names and logical ids.
 pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPaths) {
     let resolver = Resolver { app, deployed };
 
@@ -34,7 +35,7 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
         let entries = &environment.resources;
         let mut by_logical_id = BTreeMap::new();
         for (from, to) in entries {
-            // A file may collect the moves of several deploys, and then only the last place is in the app.
+            // A file may collect the moves of several deploys, and then only the last destination is in the app.
             let chain = successors(Some(to), |location| entries.get(*location)).take(entries.len());
             let last = chain.last().unwrap_or(to);
 
@@ -46,8 +47,8 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
                 by_logical_id.insert(resolver.stack_name(from), resolver.stack_name(to));
             } else {
                 by_logical_id.insert(
-                    old.unwrap_or_else(|| resolver.unknown_place(from, last)),
-                    new.unwrap_or_else(|| resolver.unknown_place(to, last)),
+                    old.unwrap_or_else(|| resolver.unmatched_location(from, last)),
+                    new.unwrap_or_else(|| resolver.unmatched_location(to, last)),
                 );
             }
         }
@@ -59,23 +60,26 @@ fn is_path(location: &str) -> bool {
     location.contains('/')
 }
 
-/// Returns the stacks of the app that a path is in or names, each with its own path. The innermost comes first.
-fn owners<'a>(path: &str, app: &'a Selection) -> Vec<(&'a RecordKey, &'a String)> {
-    let mut owners = Vec::new();
-    for (key, own_path) in &app.stack_paths {
-        if path.strip_prefix(own_path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
-            owners.push((key, own_path));
+/// Returns the stacks of the app that contain a path or are named by it, each with its construct path. The innermost
+/// comes first.
+fn enclosing_stacks<'a>(path: &str, app: &'a Selection) -> Vec<(&'a RecordKey, &'a String)> {
+    let mut stacks = Vec::new();
+    for (key, stack_path) in &app.stack_paths {
+        if path.strip_prefix(stack_path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        {
+            stacks.push((key, stack_path));
         }
     }
-    owners.sort_by_key(|(_, own_path)| std::cmp::Reverse(own_path.len()));
-    owners
+    stacks.sort_by_key(|(_, stack_path)| std::cmp::Reverse(stack_path.len()));
+    stacks
 }
 
-/// Returns the stacks that may have had a construct path. Other apps may have the same paths, so only the stacks of this one count.
+/// Returns the stacks that may have had a construct path. Only stacks of this app qualify, because other apps may
+/// have the same paths.
 fn candidates(path: &str, app: &Selection) -> Vec<RecordKey> {
-    let owners = owners(path, app);
-    if !owners.is_empty() {
-        return owners.into_iter().map(|(key, _)| key.clone()).collect();
+    let enclosing_stacks = enclosing_stacks(path, app);
+    if !enclosing_stacks.is_empty() {
+        return enclosing_stacks.into_iter().map(|(key, _)| key.clone()).collect();
     }
 
     // A stack may have kept its name under another path, or have left the app.
@@ -100,13 +104,13 @@ struct Resolver<'r> {
 }
 
 impl Resolver<'_> {
-    /// Whether a place is a whole stack.
+    /// Whether a location names a whole stack, not a resource.
     fn is_stack(&self, location: &str) -> bool {
         if !is_path(location) {
             return !location.contains('.');
         }
-        match owners(location, self.app).first() {
-            Some((_, own_path)) => *own_path == location,
+        match enclosing_stacks(location, self.app).first() {
+            Some((_, stack_path)) => *stack_path == location,
             None => self.deployed.keys().any(|key| key.stack.as_str() == default_stack_name(location)),
         }
     }
@@ -115,11 +119,11 @@ impl Resolver<'_> {
         if !is_path(location) {
             return location.to_owned();
         }
-        let of_app = self.app.stack_paths.iter().find(|(_, own_path)| *own_path == location);
-        of_app.map_or_else(|| default_stack_name(location), |(key, _)| key.stack.to_string())
+        let app_stack = self.app.stack_paths.iter().find(|(_, stack_path)| *stack_path == location);
+        app_stack.map_or_else(|| default_stack_name(location), |(key, _)| key.stack.to_string())
     }
 
-    /// Finds a path in the templates of the run.
+    /// Returns `Stack.LogicalId` for a construct path in the templates of the run.
     fn in_app(&self, path: &str) -> Option<String> {
         for stack in self.app.stacks.iter().filter(|_| is_path(path)) {
             for (address, construct) in &stack.constructs {
@@ -145,18 +149,21 @@ impl Resolver<'_> {
         None
     }
 
-    /// Returns the stack of a path that leads nowhere, with the rest of the path as the logical id. `last` is where its moves end.
-    fn unknown_place(&self, path: &str, last: &str) -> String {
+    /// Makes up a location for a path that matches no resource: its stack, and the rest of the path as the logical
+    /// id. `last` is the final destination of its entry.
+    fn unmatched_location(&self, path: &str, last: &str) -> String {
         if !is_path(path) {
             return path.to_owned();
         }
-        if let Some((key, own_path)) = owners(path, self.app).first() {
-            return format!("{}.{}", key.stack, path.get(own_path.len() + 1..).unwrap_or_default());
+        if let Some((key, stack_path)) = enclosing_stacks(path, self.app).first() {
+            return format!("{}.{}", key.stack, path.get(stack_path.len() + 1..).unwrap_or_default());
         }
 
-        // A stack that has left the app was probably as deep in it as the one that gets its resources.
+        // A stack that has left the app probably had a path of the same depth as the stack that gets its resources.
         let parts: Vec<&str> = path.split('/').collect();
-        let depth = owners(last, self.app).first().map_or(1, |(_, own_path)| own_path.split('/').count());
+        let depth = enclosing_stacks(last, self.app)
+            .first()
+            .map_or(1, |(_, stack_path)| stack_path.split('/').count());
         let (stack, rest) = parts.split_at(depth.min(parts.len() - 1));
         format!("{}.{}", default_stack_name(&stack.join("/")), rest.join("/"))
     }

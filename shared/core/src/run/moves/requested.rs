@@ -1,4 +1,8 @@
-//! Makes the moves that mapping files list.
+//! Makes the moves that the user has listed in the mapping files of `--moves`.
+//!
+//! An entry such as `"Old.Table": "New.Table"` gives a deployed resource another logical id or stack in the state
+//! records, so that the deploy does not delete and create it. Each entry is checked against the records and the
+//! templates.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +18,11 @@ use crate::state::tree::NESTED;
 use crate::state::{ResourceLocation, ResourceState};
 
 impl Mover {
-    /// Takes what an input asks for. The [partners](Self::partners) then include the stacks that its mapping files name.
+    /// Reads the requested moves from the input. The [partners](Self::partners) then include the stacks that the
+    /// mapping files name.
     ///
     /// # Errors
-    /// Returns `InvalidInput` for an entry that names no place.
+    /// Returns `InvalidInput` for a malformed entry.
     pub fn take_input(&mut self, wanted: &MoveResources, account: &Account) -> Result<()> {
         self.is_auto = wanted.auto;
         let regions: BTreeSet<Region> = self.stacks.iter().map(|stack| stack.key.region.clone()).collect();
@@ -27,25 +32,29 @@ impl Mover {
         Ok(())
     }
 
-    /// Moves the listed resources that the templates no longer have. [`Self::account_for_entries`] looks after the other entries.
+    /// Moves the listed resources whose old ids the templates no longer have. [`Self::account_for_entries`] checks
+    /// the other entries.
     ///
     /// # Errors
     /// Returns `CannotMove` for a move that cannot be made. The deploy would otherwise delete the resource.
     pub fn move_listed(&mut self) -> Result<()> {
-        let (mut moves, mut successors): (Vec<Move>, _) = Default::default();
+        let mut moves: Vec<Move> = Vec::new();
+        let mut successors = Vec::new();
         for (mapping, region) in &self.mappings {
             for entry in &mapping.own {
                 let to = self.destination(mapping, region, entry);
                 let Some(source) = self.stack(region, &entry.from) else { continue };
                 if entry.renames_stack() {
-                    let is_rename = source.reason.leaves() && self.stack(region, &to).is_some();
-                    Vec::extend(&mut successors, is_rename.then(|| (source.key.clone(), to.stack)));
+                    if source.reason.leaves() && self.stack(region, &to).is_some() {
+                        successors.push((source.key.clone(), to.stack));
+                    }
                     continue;
                 }
+
                 let is_listed = |address: &ResourceAddress| {
                     mapping.own.iter().any(|entry| entry.from == source.location(address))
                 };
-                for new in self.listed(source, entry.from.address(), &to, is_listed)? {
+                for new in self.moves_for_entry(source, entry.from.address(), &to, is_listed)? {
                     if moves.iter().any(|moved| moved.overlaps(&new) && *moved != new) {
                         return Err(refused(
                             &new.from,
@@ -54,10 +63,13 @@ impl Mover {
                         )
                         .hint("list each source and each destination only once in the mapping file"));
                     }
-                    moves.extend((!moves.contains(&new)).then_some(new));
+                    if !moves.contains(&new) {
+                        moves.push(new);
+                    }
                 }
             }
         }
+
         for (key, name) in successors {
             for stack in self.stacks.iter_mut().filter(|stack| stack.key == key) {
                 stack.successor = Some(name.clone());
@@ -76,9 +88,9 @@ impl Mover {
         })
     }
 
-    /// Returns the moves for one entry. A nested stack stands for the resources in it that the new one has too, unless they
-    /// are listed themselves.
-    fn listed(
+    /// Returns the moves for one entry. An entry for a nested stack moves each of its resources that the new nested
+    /// stack also has, except those that have an entry of their own.
+    fn moves_for_entry(
         &self,
         source: &MovingStack,
         address: &ResourceAddress,
@@ -91,9 +103,11 @@ impl Mover {
         if needs_plan(address, &state, to) {
             return Ok(Vec::new());
         }
+
         if state.type_name() != NESTED {
-            return Ok(vec![self.checked(source, address, &state, to)?]);
+            return Ok(vec![self.checked_move(source, address, &state, to)?]);
         }
+
         let Some(target) = self
             .stack(&source.key.region, to)
             .filter(|moving| moving.nested.contains_key(to.address().as_str()))
@@ -105,6 +119,7 @@ impl Mover {
             )
             .hint("correct the new logical id in the mapping file, or list the resources of the nested stack one by one"));
         };
+
         let inside =
             source.leavers().filter(|(inner, state)| inner.is_inside(address) && state.type_name() != NESTED);
         let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, state)| {
@@ -114,13 +129,15 @@ impl Mover {
                 .contains_key(new.as_str())
                 .then(|| (inner, state, target.location(ResourceAddress::borrowed(&new))))
         });
+
         pairs
             .filter(|(inner, state, new)| !needs_plan(inner, state, new))
-            .map(|(inner, state, new)| self.checked(source, inner, &state, &new))
+            .map(|(inner, state, new)| self.checked_move(source, inner, &state, &new))
             .collect()
     }
 
-    fn checked(
+    /// Returns the move of one resource, or the reason why the entry cannot be followed.
+    fn checked_move(
         &self,
         source: &MovingStack,
         address: &ResourceAddress,
@@ -153,6 +170,7 @@ impl Mover {
                 );
             }
         };
+
         match why {
             Some(why) => Err(refused(&from, to, &why)
                 .hint("correct this move in the mapping file, or remove it from the file")),
@@ -161,7 +179,8 @@ impl Mover {
     }
 }
 
-/// Whether a listed resource is a snapshot that may move only if the plan shows it to be up to date.
+/// Whether a listed resource is a snapshot (such as a Lambda version), which may move only if the plan shows that it
+/// is up to date.
 fn needs_plan(address: &ResourceAddress, state: &ResourceState, to: &ResourceLocation) -> bool {
     let type_name = state.type_name();
     has_hashed_id(address, type_name)

@@ -1,7 +1,7 @@
-//! A destroy of both stacks of an unfinished move first reverses the move.
+//! Reverses an unfinished move between two stacks when both are destroyed. The destroy does this before its deletes.
 //!
-//! Until its new stack is deployed, a moved resource is built on resources of the old one, and others there are built on it. Only the
-//! old stack knows in which order they can go.
+//! Until its new stack is deployed, a moved resource still depends on resources of the old stack, and others there
+//! depend on it. Only the record of the old stack knows the order in which they can be deleted.
 
 use indexmap::IndexMap;
 
@@ -10,31 +10,36 @@ use crate::name::RecordKey;
 use crate::stack_plan::Retained;
 use crate::state::{PendingDelete, Record, ResourceLocation};
 
-/// Returns the moves that give resources back to their old stacks. `stacks` are all that are destroyed.
+/// Returns the moves that give resources back to their old stacks. `stacks` are all stacks of the destroy.
 pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
     let mut moves: Vec<Move> = Vec::new();
     for (old, record) in stacks {
         for (left, to) in record.departures() {
             let new = RecordKey::new(to.stack.clone(), old.region.clone());
-            let Some((_, there)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
-            let home = ResourceLocation { stack: old.stack.clone(), logical_id: left.address().to_string() };
-            let Some(from) = place_of(&left, &home, &to, there) else { continue };
-            // A resource to retain stays in AWS wherever it is now.
-            let is_retained = retained.all || retained.listed.iter().any(|id| names(id, &to));
+            let Some((_, new_record)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
+            let old_location =
+                ResourceLocation { stack: old.stack.clone(), logical_id: left.address().to_string() };
+            let Some(from) = current_location(&left, &old_location, &to, new_record) else { continue };
+
+            // A retained resource stays in AWS, so it does not matter which stack has it.
+            let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &to));
             let physical_id = left.state.id();
-            // A bucket and its policy have the same physical id.
-            let is_known = moves.iter().any(|moved| {
+
+            // The type is compared too, because a bucket and its policy have the same physical id.
+            let is_already_reversed = moves.iter().any(|moved| {
                 moved.region == old.region
                     && moved.type_name == left.state.type_name()
                     && moved.physical_id == physical_id
             });
-            if is_retained || is_known || record.view(&home.logical_id).is_some() {
+
+            if is_retained || is_already_reversed || record.view(&old_location.logical_id).is_some() {
                 continue;
             }
+
             moves.push(Move {
                 region: old.region.clone(),
                 from,
-                to: home,
+                to: old_location,
                 type_name: left.state.type_name().to_owned(),
                 physical_id: physical_id.to_owned(),
                 nested: IndexMap::new(),
@@ -45,22 +50,23 @@ pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>)
     moves
 }
 
-fn names(name: &str, location: &ResourceLocation) -> bool {
+fn is_name_of(name: &str, location: &ResourceLocation) -> bool {
     location.address() == name || location.address().logical_id() == name
 }
 
-/// Returns where a resource is that has left its stack, unless the new stack has been deployed with it.
-fn place_of(
+/// Returns the location from which a departed resource moves back, or `None` if its new stack has been deployed with
+/// it.
+fn current_location(
     left: &PendingDelete,
-    home: &ResourceLocation,
+    old_location: &ResourceLocation,
     to: &ResourceLocation,
-    there: &Record,
+    new_record: &Record,
 ) -> Option<ResourceLocation> {
-    if !there.owns(&left.state) {
-        // It has never arrived, so nobody else would delete it.
-        return Some(home.clone());
+    if !new_record.owns(&left.state) {
+        // The resource has never arrived, so no other stack would delete it.
+        return Some(old_location.clone());
     }
-    let state = there.view(to.address()).filter(|state| state.has_same_id(&left.state))?;
+    let state = new_record.view(to.address()).filter(|state| state.has_same_id(&left.state))?;
     state.arrival().is_some_and(|arrival| !arrival.published).then(|| to.clone())
 }
 

@@ -1,4 +1,9 @@
-//! Refuses to destroy only one of the two stacks of a move that is not finished.
+//! Refuses to destroy only one of the two stacks of an unfinished move.
+//!
+//! A resource that moves to another stack is first marked as a *departure* in the record of the old stack, and as an
+//! *arrival* in that of the new one. The marks stay until both stacks are deployed. If that deploy was interrupted,
+//! the two stacks share the resource. The checks of a plan call these functions for each stack that is destroyed or
+//! pruned.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +12,7 @@ use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::state::{Record, ResourceState};
 
-/// Returns the stacks from which resources have come in moves that are not finished.
+/// Returns the source stacks of the unfinished moves into a stack.
 pub(crate) fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     let names = record.arrived_resources().filter_map(|id| record.view(id)?.former_stack());
     names.map(|name| RecordKey::new(name, key.region.clone())).collect()
@@ -18,20 +23,21 @@ pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     record.departures().into_iter().map(|(_, to)| RecordKey::new(to.stack, key.region.clone())).collect()
 }
 
-/// Refuses to destroy a stack with a resource that its former stack, which stays, has not let go of and may still use.
+/// Refuses to destroy the destination stack of a move while the `former` stack has the departure, and so may still
+/// use the resource.
 pub(crate) fn unfinished_move(
     key: &RecordKey,
     record: &Record,
     former: &RecordKey,
-    there: &Record,
+    former_record: &Record,
 ) -> Option<Error> {
-    let is_held = |address: &&ResourceAddress| {
-        record.resource(address).is_some_and(|state| there.has_departure_of(&state))
+    let is_still_shared = |address: &&ResourceAddress| {
+        record.resource(address).is_some_and(|state| former_record.has_departure_of(&state))
     };
     if former.region != key.region {
         return None;
     }
-    let address = record.arrived_resources().find(is_held)?;
+    let address = record.arrived_resources().find(is_still_shared)?;
     Some(move_not_finished(key, &format!("`{address}` from {former}")))
 }
 
@@ -41,7 +47,7 @@ pub(crate) fn unfinished_departure(
     key: &RecordKey,
     record: &Record,
     new: &RecordKey,
-    there: &Record,
+    new_record: &Record,
 ) -> Option<Error> {
     let is_waiting = |state: &ResourceState| {
         record.has_departure_of(state) && state.arrival().is_some_and(|arrival| !arrival.published)
@@ -49,7 +55,7 @@ pub(crate) fn unfinished_departure(
     if new.region != key.region {
         return None;
     }
-    let (id, _) = there.resource_states().find(|(_, state)| is_waiting(state))?;
+    let (id, _) = new_record.resource_states().find(|(_, state)| is_waiting(state))?;
     Some(move_not_finished(key, &format!("`{id}` to {new}")))
 }
 

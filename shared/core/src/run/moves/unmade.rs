@@ -1,5 +1,8 @@
-//! Accounts for the entries of mapping files that the run does not make. Each refuses the deploy, or is reported if it may matter.
-//! So a file may stay in a pipeline without a warning in every run, and a mistake in it deletes nothing.
+//! Checks the entries of mapping files (`--moves`) that have not led to a move.
+//!
+//! An entry that looks like a mistake refuses the deploy, because the deploy would delete the resource that it was
+//! meant to move. A harmless entry, such as a move that is already done, is skipped, with a note only if that may
+//! matter. So a file can stay in a pipeline without causing a warning in every run.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,7 @@ use crate::stack_plan::{Operation, Plan};
 use crate::state::ResourceLocation;
 
 /// How many entries a note names.
-const NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// Why an entry needs no move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,14 +50,14 @@ impl Reason {
 /// What has become of the entries that the run does not make.
 #[derive(Clone, Debug, Default)]
 pub struct UnmadeEntries {
-    /// The sentences for people, by the stack with which they are shown.
+    /// The notes for the user, by the stack with which they are shown.
     pub notes: BTreeMap<RecordKey, Vec<String>>,
-    /// The entries that count as done although a resource is deployed at the old place too.
+    /// The entries that are treated as done, although a resource is also deployed at the old location.
     doubtful: Vec<(Region, Entry)>,
 }
 
 impl UnmadeEntries {
-    /// Refuses a plan that replaces a resource of a doubtful entry. That entry was probably meant to prevent it.
+    /// Refuses a plan that replaces a resource of a `doubtful` entry. The entry was probably meant to prevent that.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
         let is_replaced = |location: &ResourceLocation| {
             let mut steps = plan.applies.iter().filter(|step| step.id == location.address());
@@ -74,16 +77,16 @@ fn both_in_use(Entry { from, to }: &Entry) -> Error {
 }
 
 impl Mover {
-    /// Accounts for the remaining entries, once all moves are made.
+    /// Checks the remaining entries, once all moves are made.
     ///
     /// # Errors
-    /// Returns `CannotMove` for each entry that is neither done nor without an object, and for an entry of another environment
-    /// without which a resource of this one would not move.
+    /// Returns `CannotMove` for each entry that looks like a mistake, and for an entry that is listed for another
+    /// account or region but would move a resource here.
     pub fn account_for_entries(&self, account: &Account) -> Result<UnmadeEntries> {
         let mut unmade = UnmadeEntries::default();
         let mut errors = Vec::new();
-        let mut listed: BTreeMap<(&RecordKey, Reason), Vec<String>> = BTreeMap::new();
-        let mut concerned = Vec::new();
+        let mut skipped: BTreeMap<(&RecordKey, Reason), Vec<String>> = BTreeMap::new();
+        let mut applicable = Vec::new();
         let Some(first) = self.stacks.first() else { return Ok(unmade) };
         for (mapping, region) in &self.mappings {
             for given in &mapping.own {
@@ -96,10 +99,11 @@ impl Mover {
                     }
                     continue;
                 };
-                concerned.push(given);
+
+                applicable.push(given);
                 match self.reason(mapping, region, &entry) {
                     Ok(Some(reason)) => {
-                        listed.entry((&stack.key, reason)).or_default().push(given.to_string());
+                        skipped.entry((&stack.key, reason)).or_default().push(given.to_string());
                         if reason == Reason::Done
                             && entry.from != entry.to
                             && self.is_deployed(region, &entry.from)
@@ -111,6 +115,7 @@ impl Mover {
                     Err(error) => errors.push(error),
                 }
             }
+
             let missed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
             errors.extend(missed.map(|(Entry { from, to }, environment)| {
                 let why =
@@ -119,28 +124,33 @@ impl Mover {
                     .hint("correct `account` and `region` in the mapping file, or deploy without the file")
             }));
         }
+
         Error::all(errors)?;
         let others = self
             .mappings
             .iter()
             .flat_map(|(mapping, _)| &mapping.own)
-            .filter(|entry| !concerned.contains(entry));
+            .filter(|entry| !applicable.contains(entry));
+
         for entry in others.map(ToString::to_string).collect::<indexmap::IndexSet<_>>() {
-            listed.entry((&first.key, Reason::OtherStacks)).or_default().push(entry);
+            skipped.entry((&first.key, Reason::OtherStacks)).or_default().push(entry);
         }
-        for ((key, reason), entries) in listed {
+
+        for ((key, reason), entries) in skipped {
             let may_matter = match reason {
                 Reason::Done => !unmade.doubtful.is_empty(),
                 Reason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
                 Reason::OutdatedSnapshot => true,
                 Reason::OtherStacks => self.loses_resources(),
             };
+
             if !may_matter {
                 continue;
             }
-            let note = format!("{}: {}", reason.in_words(), abridged(&entries, NAMED, ", "));
+            let note = format!("{}: {}", reason.in_words(), abridged(&entries, MAX_LISTED, ", "));
             unmade.notes.entry(key.clone()).or_default().push(note);
         }
+
         if self.mappings.iter().all(|(mapping, _)| mapping.own.is_empty() && !mapping.foreign.is_empty())
             && !self.mappings.is_empty()
         {
@@ -162,7 +172,7 @@ impl Mover {
             .any(|(_, state)| snapshot(state.type_name()).is_none())
     }
 
-    /// Whether a resource is on record at a place, or any resource in a stack.
+    /// Whether a resource is recorded at a location. For the location of a whole stack, any resource will do.
     fn is_deployed(&self, region: &Region, location: &ResourceLocation) -> bool {
         self.record_of(&location.stack, region).is_some_and(|record| match location.address().as_str() {
             "" => !record.is_empty(),
@@ -170,7 +180,7 @@ impl Mover {
         })
     }
 
-    /// Whether the templates have a place. It is not known for a stack outside of the run.
+    /// Whether the templates have a location. Returns `None` for a stack outside of the run.
     fn is_wanted(&self, region: &Region, location: &ResourceLocation) -> Option<bool> {
         let stack = self.stack(region, location)?;
         Some(match location.address().as_str() {
@@ -179,7 +189,7 @@ impl Mover {
         })
     }
 
-    /// Whether the run creates what an entry would have moved there.
+    /// Whether an entry would have moved a resource to a location at which the run now creates one.
     fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
         let is_snapshot =
             |stack: &MovingStack| stack.wanted.get(to.address()).is_some_and(|name| snapshot(name).is_some());
@@ -201,37 +211,42 @@ impl Mover {
         if is_made || from == to {
             return Ok((!is_made).then_some(Reason::Done));
         }
-        let is_there = self.is_deployed(region, from);
-        let has_arrived = self.is_deployed(region, to);
-        let stays = self.is_wanted(region, from);
-        let is_expected = self.is_wanted(region, to);
-        if entry.renames_stack() && (is_there || stays == Some(true)) {
+
+        let is_at_source = self.is_deployed(region, from);
+        let is_at_destination = self.is_deployed(region, to);
+        let app_has_source = self.is_wanted(region, from);
+        let app_has_destination = self.is_wanted(region, to);
+        if entry.renames_stack() && (is_at_source || app_has_source == Some(true)) {
             return refuse(
                 "the app still has the old stack",
                 "in the mapping file, write the old stack name first, and the new one second",
             );
         }
-        match (is_there, stays) {
-            // Of the resources that leave, only snapshots and the resource states of nested stacks are left.
+
+        match (is_at_source, app_has_source) {
+            // A listed resource that has left the template and has not moved is a snapshot (such as a Lambda version)
+            // or a nested stack.
             (true, Some(false)) => {
                 let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
                 Ok(state.and_then(|state| snapshot(state.type_name())).map(|_| Reason::OutdatedSnapshot))
             }
-            (true, None) if !has_arrived => Err(not_in_run(from, to, from, region)),
-            (true, Some(true)) if has_arrived && mapping.own.iter().any(|other| other.from == *to) => {
+            (true, None) if !is_at_destination => Err(not_in_run(from, to, from, region)),
+            (true, Some(true)) if is_at_destination && mapping.own.iter().any(|other| other.from == *to) => {
                 Err(both_in_use(entry))
             }
-            (true, Some(true)) if !has_arrived && is_expected == Some(true) => refuse(
+            (true, Some(true)) if !is_at_destination && app_has_destination == Some(true) => refuse(
                 "the template still has the old id",
                 "deploy the move first, without the old logical id in the app; you can use that id again in the next deploy",
             ),
-            (_, Some(true)) if is_expected == Some(false) && (is_there || has_arrived) => refuse(
-                "the template has the old id, and not the new one",
-                "in the mapping file, write the old id first, and the new one second; if you undid the rename in the \
+            (_, Some(true)) if app_has_destination == Some(false) && (is_at_source || is_at_destination) => {
+                refuse(
+                    "the template has the old id, and not the new one",
+                    "in the mapping file, write the old id first, and the new one second; if you undid the rename in the \
                  app, remove the move from the file",
-            ),
-            (true, Some(true)) if !has_arrived => Err(not_in_run(from, to, to, region)),
-            _ if has_arrived => Ok(Some(Reason::Done)),
+                )
+            }
+            (true, Some(true)) if !is_at_destination => Err(not_in_run(from, to, to, region)),
+            _ if is_at_destination => Ok(Some(Reason::Done)),
             _ => match self.probably_meant(region, entry) {
                 Some(near) => refuse(
                     "no resource is deployed with the old logical id",
@@ -242,9 +257,10 @@ impl Mover {
         }
     }
 
-    /// Returns a resource that the deploy would delete, and for which the old place of an entry may be a misspelling.
+    /// Returns a resource that the deploy would delete, and whose id the source of an entry may misspell.
     fn probably_meant(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
-        // A stale entry, whose resource has since been removed or renamed, leads to nothing that the run creates.
+        // If the run creates nothing at the destination, the entry is stale: its resource was removed or renamed
+        // since.
         if let Some(target) = self.stack(region, to)
             && !target.may_create(to.address())
         {
@@ -252,17 +268,18 @@ impl Mover {
         }
 
         let wanted_type = self.stack(region, to).and_then(|stack| stack.vacancy(to.address()));
-        let is_known = self.record_of(&from.stack, region).is_some();
-        let stacks = self
-            .stacks
-            .iter()
-            .filter(|stack| stack.key.region == *region && (!is_known || stack.key.stack == from.stack));
+        let is_source_stack_known = self.record_of(&from.stack, region).is_some();
+        let stacks = self.stacks.iter().filter(|stack| {
+            stack.key.region == *region && (!is_source_stack_known || stack.key.stack == from.stack)
+        });
+
         let leavers: Vec<(ResourceLocation, bool)> = stacks
             .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.location(id), state)))
             .filter(|(_, state)| snapshot(state.type_name()).is_none() && !from.address().is_empty())
             .map(|(location, state)| (location, wanted_type == Some(state.type_name())))
             .collect();
         let near = nearest(from.address(), leavers.iter().map(|(location, _)| location.address()));
+
         // People also write the name of the construct, to which CDK adds a hash.
         let is_near = |location: &ResourceLocation| {
             near == Some(location.address()) || location.address().starts_with(from.address().as_str())
@@ -273,7 +290,7 @@ impl Mover {
 }
 
 impl MovingStack {
-    /// Whether the run creates a resource with this id, or with one that it may be a misspelling of.
+    /// Whether the run creates a resource with this id, or with a similar id.
     fn may_create(&self, address: &ResourceAddress) -> bool {
         let created: Vec<&ResourceAddress> =
             self.wanted.keys().filter(|id| self.vacancy(id).is_some()).collect();

@@ -1,5 +1,9 @@
-//! A deploy may take several attempts. Only the state before the first one is a state that somebody has wanted, so a rollback
-//! reverses them together.
+//! Finds the runs that a rollback has to undo together, by reading the log of deploys.
+//!
+//! A deploy may take several *attempts*: run 1 fails halfway, run 2 fails too, and run 3 succeeds. The state between
+//! the attempts is one that nobody wanted, so a rollback of run 3 returns to the state before run 1. A run is
+//! *complete* if all its stacks were deployed successfully. A *redeploy* only repeats the stored templates, and is
+//! never an attempt.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +19,7 @@ use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
 use crate::text::{format_time, listed};
 
-/// Reads what the listing of the [`Log`] does not tell.
+/// Reads the documents of which the [`Log`] only has the keys.
 pub trait LogReader {
     type Error: From<Error>;
 
@@ -44,8 +48,8 @@ impl<'l> Attempts<'l> {
         Self { last, earlier: Vec::new() }
     }
 
-    /// Finds the attempts that have led to a run. If stacks are `named`, only the failures count of these, and of the stacks that
-    /// references tie to them.
+    /// Finds the attempts that have led to the run `last`. If stacks are `named`, only failures in these stacks, and
+    /// in the stacks that references connect to them, make a run an attempt.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -64,7 +68,8 @@ impl<'l> Attempts<'l> {
         Ok(attempts)
     }
 
-    /// Returns the attempts of the last deploy, if they begin with this run. A client or a saved plan names them by their first.
+    /// Returns the attempts of the latest deploy, if the run `first` is the earliest of them. Clients and saved plans
+    /// identify attempts by their earliest run.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -75,13 +80,13 @@ impl<'l> Attempts<'l> {
         reader: &R,
     ) -> Result<Option<Self>, R::Error> {
         let (run, summary) = first;
-        let stacks = tied_stacks(named, summary);
-        let later = || log.runs.iter().filter(|other| other.at > run.at && other.is_deploy());
-        let of_stacks = later().find(|other| !other.changed.is_disjoint(&stacks));
-        let of_owner = later().find(|other| other.owner == run.owner);
+        let stacks = connected_stacks(named, summary);
+        let later_deploys = || log.runs.iter().filter(|other| other.at > run.at && other.is_deploy());
+        let latest_in_stacks = later_deploys().find(|other| !other.changed.is_disjoint(&stacks));
+        let latest_of_owner = later_deploys().find(|other| other.owner == run.owner);
 
         if !log.is_marked_complete(run) {
-            for last in [of_owner, of_stacks].into_iter().flatten() {
+            for last in [latest_of_owner, latest_in_stacks].into_iter().flatten() {
                 let attempts =
                     Self::up_to((last, reader.read_summary(last).await?), named, log, reader).await?;
                 if attempts.first() == *run {
@@ -89,21 +94,21 @@ impl<'l> Attempts<'l> {
                 }
             }
         }
-        Ok(of_stacks.is_none().then(|| Self::only(first.clone())))
+        Ok(latest_in_stacks.is_none().then(|| Self::only(first.clone())))
     }
 
-    /// Returns the last run before the known attempts that has changed one of their stacks, with its own retries. Returns `None`
-    /// if one of these is complete, or belongs to another app.
+    /// Returns the latest run before the known attempts that has changed one of their stacks, together with its own
+    /// retries. Returns `None` if one of these runs is complete, or belongs to another app.
     async fn next_incomplete<R: LogReader>(
         &self,
         named: &NamedStacks,
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<Vec<ReadRun<'l>>>, R::Error> {
-        // A redeploy only repeats what it finds, whether that is complete or not.
+        // A redeploy is skipped, because it only repeats the state that it finds, complete or not.
         let runs = || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
         let stacks: BTreeSet<RecordKey> =
-            self.all().flat_map(|(_, summary)| tied_stacks(named, summary)).collect();
+            self.all().flat_map(|(_, summary)| connected_stacks(named, summary)).collect();
 
         let previous = runs().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
         let Some(previous) = previous.filter(|run| !log.is_marked_complete(run)) else { return Ok(None) };
@@ -112,27 +117,29 @@ impl<'l> Attempts<'l> {
             return Ok(None);
         }
 
-        let its_stacks = tied_stacks(named, &summary);
-        let between: Vec<&LoggedRun> =
-            runs().filter(|run| run.at > previous.at && self.all().all(|(known, _)| known != run)).collect();
-        let mut found = vec![(previous, summary)];
+        let previous_stacks = connected_stacks(named, &summary);
+        let between: Vec<&LoggedRun> = runs()
+            .filter(|run| run.at > previous.at && self.all().all(|(attempt, _)| attempt != run))
+            .collect();
+        let mut attempts = vec![(previous, summary)];
         for run in between {
-            let has_changed_them = !run.changed.is_disjoint(&its_stacks);
-            if !has_changed_them && run.owner != previous.owner {
+            let has_changed_same_stacks = !run.changed.is_disjoint(&previous_stacks);
+            if !has_changed_same_stacks && run.owner != previous.owner {
                 continue;
             }
 
             let summary = reader.read_summary(run).await?;
-            if has_changed_them || !summary.keys().is_disjoint(&previous.changed) {
+            if has_changed_same_stacks || !summary.keys().is_disjoint(&previous.changed) {
                 if !self.is_attempt(run, &summary, named, log, reader).await? {
                     return Ok(None);
                 }
-                found.push((run, summary));
+                attempts.push((run, summary));
             }
         }
-        Ok(Some(found))
+        Ok(Some(attempts))
     }
 
+    /// Whether a run is an incomplete run of the same app, which no later deploy has confirmed.
     async fn is_attempt<R: LogReader>(
         &self,
         run: &LoggedRun,
@@ -145,13 +152,13 @@ impl<'l> Attempts<'l> {
             return Ok(false);
         }
 
-        // A run that has none of the named stacks belongs to the attempts only through their ties.
-        let tied = tied_stacks(named, summary);
+        // Only the connected stacks are examined. A run that has none of the named stacks is examined as a whole.
+        let connected = connected_stacks(named, summary);
         let mut summary = summary.clone();
         let mut run = run.clone();
-        if !named.patterns.is_empty() && !tied.is_empty() {
-            summary.stacks.retain(|stack| tied.contains(&stack.key()));
-            run.changed.retain(|key| tied.contains(key));
+        if !named.patterns.is_empty() && !connected.is_empty() {
+            summary.stacks.retain(|stack| connected.contains(&stack.key()));
+            run.changed.retain(|key| connected.contains(key));
         }
 
         if is_complete(&run, &summary, log, reader).await? {
@@ -174,7 +181,7 @@ impl<'l> Attempts<'l> {
         self.all().map(|(run, _)| run.point(true)).collect()
     }
 
-    /// Returns one run that stands for all attempts. Each stack is in it as its first attempt has found it.
+    /// Returns one run that stands for all attempts. It describes each stack as the earliest attempt found it.
     pub fn merged(&self) -> (LoggedRun, DeploySummary) {
         let mut merged_run = self.last.0.clone();
         let mut merged = self.last.1.clone();
@@ -182,10 +189,10 @@ impl<'l> Attempts<'l> {
         for (run, summary) in &self.earlier {
             merged_run.changed.extend(run.changed.iter().cloned());
             for stack in &summary.stacks {
-                match merged.stacks.iter_mut().find(|known| known.key() == stack.key()) {
-                    Some(known) => {
-                        known.is_new = stack.is_new;
-                        known.depended_on.clone_from(&stack.depended_on);
+                match merged.stacks.iter_mut().find(|merged_stack| merged_stack.key() == stack.key()) {
+                    Some(merged_stack) => {
+                        merged_stack.is_new = stack.is_new;
+                        merged_stack.depended_on.clone_from(&stack.depended_on);
                     }
                     None if run.changed.contains(&stack.key()) => merged.stacks.push(stack.clone()),
                     None => {}
@@ -195,8 +202,11 @@ impl<'l> Attempts<'l> {
         (merged_run, merged)
     }
 
-    /// If each attempt has rolled itself back in the named stacks, returns a notice that says what is live, and how to roll that back. Its
-    /// command has all stacks of a deploy, because some of them alone would be left in a state that nobody has deployed.
+    /// Returns a notice if there is nothing to roll back, because each attempt has already undone its changes in the
+    /// named stacks. The notice says which deploy is live, and how to roll that back.
+    ///
+    /// The command in the notice names all stacks of that deploy, because rolling back only some would leave a state
+    /// that nobody has deployed.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -249,7 +259,8 @@ impl<'l> Attempts<'l> {
         )))
     }
 
-    /// Returns the clause with the command that rolls back a run in all stacks that no other run than these attempts has changed since.
+    /// Returns a clause with the command that rolls back `run`. The command omits the stacks that later runs, other
+    /// than these attempts, have changed.
     async fn advice_to_roll_back<R: LogReader>(
         &self,
         run: &LoggedRun,
@@ -290,7 +301,7 @@ impl<'l> Attempts<'l> {
         })
     }
 
-    /// Returns a line for each attempt, with its time, its person and its commit.
+    /// Returns a line for each attempt, with its time, its author and its commit.
     pub fn notices(&self) -> Vec<String> {
         let notice = |(position, (run, summary)): (usize, &ReadRun<'_>)| {
             let noun = if position == 0 { "run" } else { "incomplete run" };
@@ -304,7 +315,7 @@ impl<'l> Attempts<'l> {
         self.all().enumerate().map(notice).collect()
     }
 
-    /// Returns the logical ids of the resources that existed before the attempts, and that these have imported for good.
+    /// Returns the logical ids of the existing resources that the attempts have imported, and that stay imported.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -322,7 +333,8 @@ impl<'l> Attempts<'l> {
         Ok(ids)
     }
 
-    /// Returns the first of the earlier attempts that has changed a deployed stack, and has not rolled that back itself.
+    /// Returns the earliest of the `earlier` attempts that has changed an existing stack, and has not undone that
+    /// change.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -344,8 +356,9 @@ impl<'l> Attempts<'l> {
     }
 }
 
-/// Returns the named stacks of a run, and those that need them or that they need, also through others. A shared producer ties nothing.
-fn tied_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<RecordKey> {
+/// Returns the named stacks of a run with their direct and indirect producers and consumers. Two stacks are not
+/// connected merely because they share a producer.
+fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<RecordKey> {
     if named.patterns.is_empty() {
         return summary.keys();
     }
@@ -355,23 +368,27 @@ fn tied_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<RecordK
         summary.keys().into_iter().filter(|key| named.have(key)).collect();
     let mut consumers = producers.clone();
     loop {
-        let known = producers.len() + consumers.len();
+        let count_before = producers.len() + consumers.len();
+
         for (stack, needs) in &order {
             if producers.contains(stack) {
                 producers.extend(needs.iter().cloned());
             }
+
             if !needs.is_disjoint(&consumers) {
                 consumers.insert(stack.clone());
             }
         }
-        if producers.len() + consumers.len() == known {
+
+        if producers.len() + consumers.len() == count_before {
             return &producers | &consumers;
         }
     }
 }
 
-/// Whether the deploys between an incomplete run and a later one have found nothing to change in the stacks that the first was to
-/// change, together or one by one. The app has then dropped what had failed, and kept the rest.
+/// Whether an incomplete run was accepted as it is: before the run `later`, other deploys found nothing to change in
+/// all the stacks that `run` was to change. That means that the app has dropped the part that failed, and kept the
+/// rest.
 pub(super) async fn is_confirmed<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
@@ -390,22 +407,25 @@ pub(super) async fn is_confirmed<R: LogReader>(
     Ok(false)
 }
 
-/// Returns the entries of a run in all histories, each with its stack and with the entry after it.
+/// Returns the history entries of a run, each with its stack and with the next entry of that stack.
 fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<(&'l RecordKey, &'l EntryKey, Option<&'l EntryKey>)> {
     let point = run.point(true);
 
-    let mut found = Vec::new();
+    let mut run_entries = Vec::new();
     for (stack, history) in &log.histories {
         let mut entries = history.entries.iter().skip_while(|entry| !point.is_of(entry));
-        if let Some(own) = entries.next() {
-            found.push((stack, own, entries.next()));
+        if let Some(entry_of_run) = entries.next() {
+            run_entries.push((stack, entry_of_run, entries.next()));
         }
     }
-    found
+    run_entries
 }
 
-/// Whether all stacks of a run have published. The histories tell that for a run that has ended before it could note it, and for one
-/// of an earlier version of cdkd. Where they leave a doubt, only the latter counts as complete.
+/// Whether all stacks of a run were deployed successfully.
+///
+/// Normally the log has a marker for that. The histories of the stacks decide for a run that ended before it wrote
+/// the marker, and for a run of an earlier version of cdkd, which writes none. In case of doubt, only the latter is
+/// complete.
 pub(super) async fn is_complete<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
@@ -417,7 +437,7 @@ pub(super) async fn is_complete<R: LogReader>(
     }
 
     for stack in summary.stacks.iter().filter(|stack| stack.changes && !run.changed.contains(&stack.key())) {
-        // Without an entry that is older, the history of that time may have been deleted since.
+        // A missing entry proves nothing unless there is an older one, because old history may have been deleted.
         let first = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
         let was_not_reached =
             first.is_some_and(|first| first.time() < run.at || stack.is_new && first.before == Before::New);
@@ -427,7 +447,8 @@ pub(super) async fn is_complete<R: LogReader>(
     }
 
     for (stack, key, next) in entries_of(run, log) {
-        // The caller may ask only about some of the stacks. Those that only follow are in no summary.
+        // The caller may ask about only some of the stacks. Followers are always checked, because no summary lists
+        // them.
         if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
             continue;
         }
@@ -449,7 +470,7 @@ pub(super) async fn is_complete<R: LogReader>(
     Ok(true)
 }
 
-/// Returns what the next run would find.
+/// Returns the state of a stack from the body of its record, in the form in which a history entry describes it.
 pub(super) fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
     match body.map(|body| Record::parse(body, stack)) {
         None => Before::New,

@@ -1,4 +1,8 @@
-//! Finds the run that a Git commit stands for, because people know their commits better than the names of their runs.
+//! Lets `cdkdctl rollback --to` take a Git commit, because users know their commits better than the names of their
+//! runs.
+//!
+//! The commit is looked up in the summaries of the logged deploys, and replaced with the name of the run that
+//! deployed it.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -13,11 +17,11 @@ use crate::revision::log::{BEFORE, Log, LoggedRun, owner_of};
 use crate::run::documents::deploy_summary::LoggedStack;
 
 /// How many digits of a commit are enough. Git prints as many.
-const SHORTEST: usize = 7;
+const MIN_COMMIT_DIGITS: usize = 7;
 /// How many summaries are read at once.
-const IN_FLIGHT: usize = 16;
+const CONCURRENT_READS: usize = 16;
 /// How many runs, and how many stacks of each, a refusal names.
-const NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// The deploys among which a commit is looked for.
 pub struct CommitSearch<'s> {
@@ -26,10 +30,10 @@ pub struct CommitSearch<'s> {
 }
 
 impl CommitSearch<'_> {
-    /// Replaces a commit in a value of `rollbackTo` by the name of its run. Any other value stays as it is.
+    /// Replaces a commit in a value of `rollbackTo` with the name of its run. Any other value is returned unchanged.
     ///
     /// # Errors
-    /// Returns `CannotRollBack` unless one run stands for all that was deployed from the commit.
+    /// Returns `CannotRollBack` unless one run covers all stacks that were deployed from the commit.
     pub async fn resolve<R: LogReader>(
         &self,
         rollback_to: &str,
@@ -38,7 +42,8 @@ impl CommitSearch<'_> {
     ) -> Result<String, R::Error> {
         let is_before = rollback_to.ends_with(BEFORE);
         let commit = rollback_to.trim_end_matches(BEFORE).to_ascii_lowercase();
-        let may_be_commit = commit.len() >= SHORTEST && commit.bytes().all(|digit| digit.is_ascii_hexdigit());
+        let may_be_commit =
+            commit.len() >= MIN_COMMIT_DIGITS && commit.bytes().all(|digit| digit.is_ascii_hexdigit());
         if !may_be_commit || log.find(rollback_to).is_ok() {
             return Ok(rollback_to.to_owned());
         }
@@ -46,7 +51,7 @@ impl CommitSearch<'_> {
         let read = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
         let candidates = log.runs.iter().filter(|run| self.may_mean(run));
         let mut runs: Vec<ReadRun<'_>> =
-            stream::iter(candidates).map(read).buffered(IN_FLIGHT).try_collect().await?;
+            stream::iter(candidates).map(read).buffered(CONCURRENT_READS).try_collect().await?;
         runs.retain(|(_, summary)| {
             summary.claims.commit.to_ascii_lowercase().starts_with(&commit)
                 && summary.chosen().any(|stack| self.stacks.have(&stack.key()))
@@ -63,10 +68,11 @@ impl CommitSearch<'_> {
         };
         let chosen = if is_before { oldest } else { newest_complete(&commit, &runs, log, reader).await? };
 
-        self.check_stands_for_all(&commit, chosen, &runs)?;
+        self.check_covers_all_runs(&commit, chosen, &runs)?;
         Ok(chosen.0.point(is_before).name())
     }
 
+    /// Whether a run is a deploy of this app that has changed a stack.
     fn may_mean(&self, run: &LoggedRun) -> bool {
         let is_of_other_app = match (self.app, &run.owner) {
             (Some(name), Some(owner)) => {
@@ -77,8 +83,9 @@ impl CommitSearch<'_> {
         run.is_deploy() && !run.changed.is_empty() && !is_of_other_app
     }
 
-    /// A pipeline deploys one commit to each stage in a run of its own. The user has to say which of them goes back.
-    fn check_stands_for_all(
+    /// Refuses a commit whose runs have different stacks, as when a pipeline deploys it to each stage separately. The
+    /// user has to say which run is meant.
+    fn check_covers_all_runs(
         &self,
         commit: &str,
         chosen: &ReadRun<'_>,
@@ -97,10 +104,10 @@ impl CommitSearch<'_> {
         for (run, summary) in runs {
             let stacks: Vec<String> =
                 summary.chosen().map(LoggedStack::key).map(|key| key.stack.to_string()).collect();
-            listed.push(format!("`{}` of {}", run.name, abridged(&stacks, NAMED, ", ")));
+            listed.push(format!("`{}` of {}", run.name, abridged(&stacks, MAX_LISTED, ", ")));
         }
         let message =
-            format!("the commit `{commit}` matches several deploys: {}", abridged(&listed, NAMED, "; "));
+            format!("the commit `{commit}` matches several deploys: {}", abridged(&listed, MAX_LISTED, "; "));
         Err(refusal(message)
             .hint("name the stacks of one of them, such as `'Prod/*'`, or pass the name of one to `--to`"))
     }

@@ -1,4 +1,7 @@
-//! Tells from the log what is live: the commit of each stack, and the deploys that are only partly through.
+//! Finds out from the log of deploys what is live: the Git commit of each stack, and the deploys that have succeeded
+//! in only some of their stacks. `cdkdctl` shows both, so that users know what a rollback would undo.
+//!
+//! A *revision* is the templates and settings with which a stack was deployed.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,7 @@ use crate::revision::log::{Log, LoggedRun};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::timestamp::Timestamp;
 
-/// How many later deploys of an app are read to see whether they have overtaken an incomplete one.
+/// How many later deploys of an app are read to see whether one of them has superseded an incomplete deploy.
 const LATER_DEPLOYS: usize = 10;
 
 /// A run whose changes are live in some places, and that no later run has completed or rolled back.
@@ -21,7 +24,7 @@ const LATER_DEPLOYS: usize = 10;
 pub struct PartialDeploy {
     pub run: String,
     pub claims: Claims,
-    /// The stacks that have published what the run has brought.
+    /// The stacks that the run has deployed successfully.
     pub finished: BTreeSet<RecordKey>,
     pub unfinished: BTreeSet<RecordKey>,
     /// How these stacks are rolled back.
@@ -40,7 +43,7 @@ pub async fn live_commit<R: LogReader>(
     let Some(history) = log.histories.get(stack) else { return Ok(None) };
     let present = present_revision(stack, reader.read_record(stack).await?.as_deref());
 
-    // Each run has left what the next one has found.
+    // The state after each run is the state that the next run found.
     let mut afterwards = &present;
     for key in history.entries.iter().rev() {
         if *afterwards == present && key.occasion == RunKind::Deploy {
@@ -56,17 +59,18 @@ pub async fn live_commit<R: LogReader>(
     Ok(None)
 }
 
-/// Returns the deploys that are only partly through, the newest first. Those that are still running are among them.
+/// Returns the partial deploys, the newest first. Deploys that are still running are included.
 ///
 /// # Errors
 /// Returns the errors of the reader.
 pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<PartialDeploy>, R::Error> {
-    let mut found = Vec::new();
+    let mut partial = Vec::new();
 
     for run in log.runs.iter().filter(|run| !log.is_marked_complete(run)) {
-        // A retry that has been rolled back leaves the stacks as this run has left them.
-        let is_recent = |stack: &RecordKey| !has_complete_run_since(stack, run, log);
-        if run.kind == RunKind::Redeploy || !run.changed.iter().any(is_recent) {
+        // Only a complete run supersedes this one. A retry that was rolled back leaves the stacks as this run left
+        // them.
+        let is_not_superseded = |stack: &RecordKey| !has_complete_run_since(stack, run, log);
+        if run.kind == RunKind::Redeploy || !run.changed.iter().any(is_not_superseded) {
             continue;
         }
 
@@ -74,9 +78,9 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
         if is_complete(run, &summary, log, reader).await? || is_overtaken(run, &summary, log, reader).await? {
             continue;
         }
-        found.extend(what_is_left(run, summary, log, reader).await?);
+        partial.extend(as_partial_deploy(run, summary, log, reader).await?);
     }
-    Ok(found)
+    Ok(partial)
 }
 
 fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [EntryKey] {
@@ -90,7 +94,7 @@ fn has_complete_run_since(stack: &RecordKey, run: &LoggedRun, log: &Log) -> bool
     chosen.any(|entry| log.run_of(entry).is_some_and(|later| log.is_marked_complete(later)))
 }
 
-/// Whether a later deploy has had all stacks that this one was to change, and has succeeded.
+/// Whether later deploys have succeeded in all stacks that `run` was to change.
 async fn is_overtaken<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
@@ -109,8 +113,8 @@ async fn is_overtaken<R: LogReader>(
     is_confirmed(run, summary, &end_of_log, log, reader).await
 }
 
-/// Returns how far an incomplete run has come, unless nothing of it is live, or nothing is missing any more.
-async fn what_is_left<R: LogReader>(
+/// Returns how far an incomplete run has come, or `None` if none of its changes is live, or none is missing any more.
+async fn as_partial_deploy<R: LogReader>(
     run: &LoggedRun,
     summary: DeploySummary,
     log: &Log,

@@ -1,10 +1,12 @@
-//! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/concepts/history.md` has the details.
+//! Decides what `cdkdctl rollback` deploys, from the [log](crate::revision::log) of deploys and the history of each
+//! stack. A rollback is a deploy of earlier *revisions*: the stored templates and settings of earlier deploys.
+//! `docs/concepts/history.md` has the details.
 //!
-//! A deploy that fails rolls back its own changes in `lifecycle::rollback` instead. Start with the first of these steps:
+//! A failed deploy undoes its own changes in `lifecycle::rollback` instead. A rollback is decided in three steps:
 //!
-//! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are rolled back with it.
+//! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete runs that are undone with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
-//! 3. [`resources`] decides which resources each of them gets, and `moves` which of these come back from another place.
+//! 3. [`resources`] decides which physical resources each stack gets, and `moves` which of them have to move back.
 
 pub mod attempts;
 pub mod commits;
@@ -48,9 +50,9 @@ pub fn refusal(message: impl Into<String>) -> Error {
 /// A stack of a rollback.
 #[derive(Clone, Debug)]
 pub struct Returning {
-    /// Its record, which is a new one if the stack is gone.
+    /// The state record of the stack. It is a new record if the stack no longer exists.
     pub record: Record,
-    /// What it goes back to. A stack without one did not exist, and is destroyed.
+    /// The revision to restore. It is `None` if the stack did not exist then, and so is destroyed.
     pub revision: Option<Revision>,
     /// The history entries of the runs to roll back, the oldest first.
     pub rolled_back: Vec<(EntryKey, StoredEntry)>,
@@ -70,7 +72,8 @@ pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r Returning>) 
     })
 }
 
-/// Returns a notice if a revision looks up SSM parameters, because a rollback does not reverse what their new values have changed.
+/// Returns a notice if a revision looks up SSM parameters, because a rollback uses their current values, not the
+/// earlier ones.
 pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String> {
     let looks_up = |template: &Value| {
         let mut parameters = template["Parameters"].as_object().into_iter().flatten();
@@ -82,6 +85,7 @@ pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String>
         };
         parameters.any(is_lookup) || json::strings(template).any(|text| text.contains("{{resolve:ssm:"))
     };
+
     revision
         .templates
         .values()
@@ -100,8 +104,9 @@ impl RollbackPoint {
         let stays =
             |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
         let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(stays));
-        // An entry that stays, or that of the target run itself, proves that trimming has removed nothing
-        // which has to be rolled back.
+
+        // Old entries may have been trimmed. The history is known to be long enough if it has an entry that stays, or
+        // the entry of the target run.
         if kept.is_empty()
             && history.is_trimmed
             && rolled_back.first().is_some_and(|first| !self.is_of(first))
@@ -118,7 +123,7 @@ impl RollbackPoint {
         Ok(rolled_back)
     }
 
-    /// Whether a run has changed a stack since, or its history is too short to tell.
+    /// Whether a run has changed a stack since this point, or its history is too short to tell.
     pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
         !self.rolled_back(key, history).is_ok_and(<[_]>::is_empty)
     }
@@ -130,7 +135,8 @@ pub struct RollbackStacks {
     /// The stacks that did not exist at the rollback point.
     pub newer: Vec<(RecordKey, Record)>,
     pub resources_by_stack: BTreeMap<RecordKey, RollbackResources>,
-    /// The producers of each stack before the run that is rolled back. They win over `order` where both would form a cycle.
+    /// The producers of each stack before the run that is rolled back. They take priority over `order` if both
+    /// together would form a cycle.
     pub earlier_order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     /// The producers of each stack in the run to which the rollback refers.
     pub order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,

@@ -1,5 +1,8 @@
-//! A [rollback](crate::stack_plan::rollback::resources) moves each resource back to the place that it had in the earlier deploy. This
-//! module finds those resources, and [`crate::run::moves`] moves them like any other.
+//! Finds the resources that a [rollback](crate::stack_plan::rollback::resources) has to move back to the stack and
+//! logical id that they had in the earlier deploy.
+//!
+//! Resources are matched by their *identity*, the values that identify the physical resource. [`crate::run::moves`]
+//! calls [`moves_back`], and then makes these moves like any others.
 
 use indexmap::IndexMap;
 
@@ -21,7 +24,7 @@ pub(crate) struct RestoredStack<'s> {
 }
 
 impl RestoredStack<'_> {
-    /// Whether an address did not have this resource in the earlier deploy.
+    /// Whether the earlier deploy had another resource, or none, at this address.
     pub fn is_displaced(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.earlier_resources.get(address) != Some(&identity_of(state))
     }
@@ -49,7 +52,8 @@ pub(crate) struct MoveBack<'s> {
 }
 
 impl MoveBack<'_> {
-    /// Returns a reason against the move that only a rollback can have.
+    /// Returns why the move is impossible, if the resource is a pending delete. The general obstacles of moves are
+    /// checked elsewhere.
     pub fn obstacle(&self) -> Option<String> {
         if !self.from.is_pending {
             return None;
@@ -60,7 +64,8 @@ impl MoveBack<'_> {
         )
     }
 
-    /// Returns the error for a move that is not possible. There is none for a resource without data, which can be created anew.
+    /// Returns the error for an impossible move. There is none for a resource without data, which can be created
+    /// again.
     pub fn refusal(&self, target: &RecordKey, why: &str) -> Option<Error> {
         if !holds_data(self.from.state.type_name()) {
             return None;
@@ -86,15 +91,15 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
                 continue;
             }
 
-            let is_meant = |found: &Misplaced<'_>| {
-                found.identity == *identity
-                    && found.key.region == target.key.region
-                    && target.wanted.get(address).is_some_and(|wanted| wanted == found.state.type_name())
+            let is_earlier_resource = |candidate: &Misplaced<'_>| {
+                candidate.identity == *identity
+                    && candidate.key.region == target.key.region
+                    && target.wanted.get(address).is_some_and(|wanted| wanted == candidate.state.type_name())
             };
-            let Some(position) = misplaced.iter().position(is_meant) else { continue };
+            let Some(position) = misplaced.iter().position(is_earlier_resource) else { continue };
             let from = misplaced.remove(position);
 
-            // A pending delete in the same stack needs no move, because the step of the logical id takes it back into use.
+            // A pending delete in the same stack needs no move, because the plan for its logical id reuses it.
             if from.is_pending && from.key == target.key {
                 continue;
             }
@@ -104,14 +109,15 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
     moves
 }
 
-/// Returns the resources that the stacks of a rollback own, and that are not in their places. Those in use come first.
+/// Returns the resources of the restored stacks that are not at their earlier addresses. Live resources come before
+/// pending deletes.
 fn misplaced<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplaced<'s>> {
     let mut live = Vec::new();
     let mut pending = Vec::new();
 
     for (position, stack) in stacks.iter().enumerate() {
         let Some(stack) = stack else { continue };
-        let found = |address, state| Misplaced {
+        let describe = |address, state| Misplaced {
             stack: position,
             address,
             state,
@@ -122,12 +128,12 @@ fn misplaced<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplaced<'s>> {
 
         for (address, state) in stack.record.resource_states() {
             if stack.is_displaced(address, state) {
-                live.push(found(address, state));
+                live.push(describe(address, state));
             }
         }
         for (address, state) in stack.record.pending_resources() {
             if state.destination().is_none() {
-                pending.push(Misplaced { is_pending: true, ..found(address, state) });
+                pending.push(Misplaced { is_pending: true, ..describe(address, state) });
             }
         }
     }

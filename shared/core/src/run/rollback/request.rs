@@ -1,4 +1,8 @@
-//! Reads what a rollback is asked for. The service does so to carry it out, and `cdkdctl` to say which stacks a refused one lacks.
+//! Resolves the `rollbackTo` of an input (`previous`, the name of a run, or a Git commit) to the runs to undo and the
+//! point to return to.
+//!
+//! The deploy service uses this to carry out a rollback. `cdkdctl` uses it to suggest the missing stacks when a
+//! rollback of only some stacks is refused.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +14,7 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::revision::log::{Log, RollbackPoint};
 
-/// What the input of a rollback means.
+/// The runs that a rollback undoes, and the point in the history to which it returns.
 pub struct Target<'l> {
     pub attempts: Attempts<'l>,
     pub point: RollbackPoint,
@@ -65,8 +69,8 @@ impl<'l> Target<'l> {
         let mut stacks = Vec::new();
         let mut added = BTreeSet::new();
         for (key, history) in &log.histories {
-            let is_meant = named.have(key) || summary.stack(key).is_some();
-            if is_meant && self.point.has_changed(key, history) {
+            let is_in_scope = named.have(key) || summary.stack(key).is_some();
+            if is_in_scope && self.point.has_changed(key, history) {
                 stacks.push(key);
                 if !named.have(key) {
                     added.insert(key.clone());

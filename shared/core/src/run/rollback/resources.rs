@@ -1,7 +1,10 @@
-//! Decides which resources the stacks of a rollback [go back to](crate::stack_plan::rollback::resources).
+//! Decides which physical resources the stacks of a rollback [go back to](crate::stack_plan::rollback::resources).
 //!
-//! The first entry that is rolled back lists them. For an entry of an earlier version of cdkd, they follow from
-//! the changes that the rolled-back runs have planned, as far as these leave no doubt.
+//! The earlier template alone is not enough: if a deploy has replaced a table and retained the old one, the rollback
+//! has to reuse that table instead of creating an empty one. The oldest history entry that is rolled back lists the
+//! earlier resources by their *identities*, the values that identify a physical resource. An entry of an earlier
+//! version of cdkd has no such list. Then the resources are traced through the changes of the rolled-back runs, as
+//! far as these leave no doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,14 +26,14 @@ use crate::stack_plan::{Operation, replacement_policy};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceLocation, ResourceState};
 
-/// The physical ids that the input gives for resources, by their stacks and ids.
+/// The physical ids that `--adopt` gives for resources, by stack and address.
 pub type Given = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
 
-/// Returns the rollback resources of each stack.
+/// Returns the resources to which each stack goes back.
 ///
 /// # Errors
-/// Returns `CannotRollBack` for each resource whose move the rollback would reverse only in one of its two stacks, and for each that it
-/// would replace by an empty one although an earlier one may still exist.
+/// Returns `CannotRollBack` for each resource whose move would be reversed in only one of its two stacks, and for
+/// each resource that would be replaced by an empty one although its predecessor may still exist.
 pub fn resources_by_stack(
     stacks: &BTreeMap<RecordKey, Returning>,
     point: &RollbackPoint,
@@ -40,37 +43,41 @@ pub fn resources_by_stack(
     let mut resources_by_stack = BTreeMap::new();
     let mut errors = Vec::new();
 
-    // A stack that has only started early has no entry of that run, but its producer has one.
+    // The runs of all stacks are collected. A stack that has only created resources early has no history entry of
+    // that run, but its producer has one.
     let rolled_back = stacks.values().flat_map(|stack| &stack.rolled_back);
     let rolled_back_runs: BTreeSet<String> = rolled_back.map(|(key, _)| key.run.clone()).collect();
 
     // Resources move only within a region, so each region is traced by itself.
     for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
-        let here = stacks.iter().filter(|(key, _)| key.region == *region);
-        let past = Past::from_stacks(region, here.clone().map(|(key, stack)| (&key.stack, stack)).collect());
-        let has_moves = past.has_moves();
-        for (key, stack) in here {
-            let resources = past.resources(&key.stack, stack);
+        let in_region = stacks.iter().filter(|(key, _)| key.region == *region);
+        let replay =
+            Replay::from_stacks(region, in_region.clone().map(|(key, stack)| (&key.stack, stack)).collect());
+        let has_moves = replay.has_moves();
+
+        for (key, stack) in in_region {
+            let resources = replay.resources(&key.stack, stack);
             let mut rollback_resources = RollbackResources {
                 point: point.clone(),
-                retained: past.retained(&key.stack, &resources, log),
+                retained: replay.retained(&key.stack, &resources, log),
                 rolled_back_runs: rolled_back_runs.clone(),
-                created: past.created(&key.stack),
+                created: replay.created(&key.stack),
                 has_moves,
                 resources,
             };
-            take_given(&mut rollback_resources, stack, given.get(key), &point.run);
-            errors.extend(past.refusals_of_departures(&key.stack, &rollback_resources, log));
-            errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &rollback_resources));
+
+            use_given_ids(&mut rollback_resources, stack, given.get(key), &point.run);
+            errors.extend(replay.refusals_of_departures(&key.stack, &rollback_resources, log));
+            errors.extend(replay.refusals_of_unknown_predecessors(&key.stack, &rollback_resources));
             resources_by_stack.insert(key.clone(), rollback_resources);
         }
-        errors.extend(past.refusals_of_arrivals(point, log));
+        errors.extend(replay.refusals_of_arrivals(point, log));
     }
     Error::all(errors).map(|()| resources_by_stack)
 }
 
 /// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
-fn take_given(
+fn use_given_ids(
     rollback_resources: &mut RollbackResources,
     stack: &Returning,
     given: Option<&IndexMap<ResourceAddress, PhysicalId>>,
@@ -102,27 +109,27 @@ impl Returning {
     }
 }
 
-/// What the rolled-back runs have done to the resource that is now at some stack and logical id.
+/// What the rolled-back runs have done to the resource that is now at one location (a stack and a logical id).
 #[derive(Clone, Debug)]
-struct Way {
-    /// The place that its logical id had before the rolled-back runs.
+struct Trace {
+    /// The location before the moves of the rolled-back runs.
     first: ResourceLocation,
-    /// The last step of a rolled-back run that has given it a resource.
+    /// The last create, replacement or adoption by a rolled-back run, if there was one.
     last_step: Option<Operation>,
 }
 
-/// What the rolled-back runs have planned in the stacks of one region.
-struct Past<'p> {
+/// A replay of the history entries of the rolled-back runs, for the stacks of one region.
+struct Replay<'p> {
     region: &'p Region,
     stacks: BTreeMap<&'p StackName, &'p Returning>,
     /// The entries in the order of their runs.
     entries: Vec<(&'p StackName, &'p StoredEntry)>,
-    /// The places with which a run has done anything, each with its way.
-    ways: Vec<(ResourceLocation, Way)>,
-    /// The places from which a resource has moved away, and which have got no other since.
+    /// The trace of each location that a run has changed.
+    traces: Vec<(ResourceLocation, Trace)>,
+    /// The locations from which a resource has moved away, and that have stayed empty since.
     vacant: Vec<ResourceLocation>,
-    /// The resources that were to stay in AWS, by the first places of their logical ids.
-    left: Vec<(ResourceLocation, &'p Change)>,
+    /// The changes that have retained a resource, each with the original location of that resource.
+    retaining_changes: Vec<(ResourceLocation, &'p Change)>,
     /// The identities of all resources that the stacks own.
     owned: BTreeSet<String>,
 }
@@ -135,7 +142,7 @@ fn location(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
     ResourceLocation::new(stack, address)
 }
 
-impl<'p> Past<'p> {
+impl<'p> Replay<'p> {
     fn from_stacks(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p Returning>) -> Self {
         let mut entries = Vec::new();
         let mut owned = BTreeSet::new();
@@ -148,74 +155,89 @@ impl<'p> Past<'p> {
                     .map(|(_, state)| identity_of(state)),
             );
         }
+
         entries.sort_by_key(|(at, ..)| *at);
         let entries = entries.into_iter().map(|(_, name, entry)| (name, entry)).collect();
-        let mut past =
-            Self { region, stacks, entries, ways: Vec::new(), vacant: Vec::new(), left: Vec::new(), owned };
-        for (name, stored) in past.entries.clone() {
-            past.follow(name, stored);
+        let mut replay = Self {
+            region,
+            stacks,
+            entries,
+            traces: Vec::new(),
+            vacant: Vec::new(),
+            retaining_changes: Vec::new(),
+            owned,
+        };
+
+        for (name, stored) in replay.entries.clone() {
+            replay.apply_entry(name, stored);
         }
-        past
+        replay
     }
 
-    fn way(&self, now: &ResourceLocation) -> Way {
-        let found = self.ways.iter().find(|(location, _)| location == now);
-        found.map_or_else(|| Way { first: now.clone(), last_step: None }, |(_, way)| way.clone())
+    fn trace(&self, now: &ResourceLocation) -> Trace {
+        let found = self.traces.iter().find(|(location, _)| location == now);
+        found.map_or_else(|| Trace { first: now.clone(), last_step: None }, |(_, trace)| trace.clone())
     }
 
-    fn set_way(&mut self, now: ResourceLocation, way: Way) {
-        self.ways.retain(|(location, _)| *location != now);
+    fn set_trace(&mut self, now: ResourceLocation, trace: Trace) {
+        self.traces.retain(|(location, _)| *location != now);
         self.vacant.retain(|location| *location != now);
-        self.ways.push((now, way));
+        self.traces.push((now, trace));
     }
 
-    fn follow(&mut self, stack: &StackName, stored: &'p StoredEntry) {
+    fn apply_entry(&mut self, stack: &StackName, stored: &'p StoredEntry) {
         for Moved { from, to } in &stored.entry.moves {
-            // Each run lists a move until one has succeeded.
+            // A move is listed by every run until one succeeds, so a repetition is skipped.
             if !self.vacant.contains(from) {
                 self.vacant.push(from.clone());
-                let way = self.way(from);
-                self.ways.retain(|(location, _)| location != from);
-                self.set_way(to.clone(), way);
+                let trace = self.trace(from);
+                self.traces.retain(|(location, _)| location != from);
+                self.set_trace(to.clone(), trace);
             }
         }
+
         for change in &stored.entry.changes {
             let now = location(stack, ResourceAddress::borrowed(&change.logical_id));
-            let way = self.way(&now);
-            // After a rolled-back run has put another resource here, the retained one is no longer that of the
+            let trace = self.trace(&now);
+
+            // If a rolled-back run had already put another resource here, the retained resource is not that of the
             // earlier deploy.
-            if change.retained.is_some() && way.last_step.is_none() {
-                self.left.push((way.first.clone(), change));
+            if change.retained.is_some() && trace.last_step.is_none() {
+                self.retaining_changes.push((trace.first.clone(), change));
             }
+
             if matches!(change.operation, Operation::Create | Operation::Replace | Operation::Adopt) {
-                self.set_way(now, Way { last_step: Some(change.operation), ..way });
+                self.set_trace(now, Trace { last_step: Some(change.operation), ..trace });
             }
         }
     }
 
+    /// Whether the rollback may have to move resources.
     fn has_moves(&self) -> bool {
-        // A resource with a fixed name may have been deleted in one stack, and created in another. Only a move can free its name.
-        let mut homes = BTreeMap::new();
+        // A resource with a fixed name may have been deleted in one stack, and created in another. Only a move brings
+        // it back without a conflict of names.
+        let mut earlier_stacks = BTreeMap::new();
         for (name, stack) in &self.stacks {
-            homes.extend(stack.listed().into_iter().flatten().map(|(_, identity)| (identity, *name)));
+            earlier_stacks
+                .extend(stack.listed().into_iter().flatten().map(|(_, identity)| (identity, *name)));
         }
-        let is_elsewhere = |(now, state, _): (ResourceLocation, &ResourceState, Way)| {
-            homes.get(&identity_of(state)).is_some_and(|home| **home != now.stack)
+        let is_elsewhere = |(now, state, _): (ResourceLocation, &ResourceState, Trace)| {
+            earlier_stacks.get(&identity_of(state)).is_some_and(|earlier_stack| **earlier_stack != now.stack)
         };
         self.current().any(is_elsewhere)
             || self.entries.iter().any(|(_, stored)| !stored.entry.moves.is_empty())
             || self.stacks.values().any(|stack| stack.record.has_unfinished_moves())
     }
 
-    /// Returns the resources on record, each with its place and its way.
-    fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Way)> {
-        let of = |(name, stack): (&&'p StackName, &&'p Returning)| {
+    /// Returns the recorded resources, each with its location and its trace.
+    fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Trace)> {
+        let resources_of = |(name, stack): (&&'p StackName, &&'p Returning)| {
             let states = stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED);
             states
-                .map(|(id, state)| (location(name, id), state, self.way(&location(name, id))))
+                .map(|(id, state)| (location(name, id), state, self.trace(&location(name, id))))
                 .collect::<Vec<_>>()
         };
-        self.stacks.iter().flat_map(of)
+        self.stacks.iter().flat_map(resources_of)
     }
 
     /// Returns the resources that a stack had in the earlier deploy.
@@ -226,18 +248,18 @@ impl<'p> Past<'p> {
         // Without a list, only a resource that no rolled-back run has created, replaced or adopted is certain to
         // be the earlier one.
         let mut resources = ResourceIdentities::new();
-        for (_, state, way) in
-            self.current().filter(|(_, _, way)| way.first.stack == *name && way.last_step.is_none())
+        for (_, state, trace) in
+            self.current().filter(|(_, _, trace)| trace.first.stack == *name && trace.last_step.is_none())
         {
-            if stack.earlier_type(way.first.address()) == Some(state.type_name()) {
-                resources.insert(way.first.address().clone(), identity_of(state));
+            if stack.earlier_type(trace.first.address()) == Some(state.type_name()) {
+                resources.insert(trace.first.address().clone(), identity_of(state));
             }
         }
         resources
     }
 
-    /// Returns the last thing that a run has planned for a resource which leaves a stack. What became of it in its new stack counts
-    /// more than its move.
+    /// Returns how a resource has last left a stack. A move to another stack of the rollback is skipped, because what
+    /// happened in that stack matters.
     fn removal(&self, identity: &str) -> Option<&'p Removal> {
         let all = || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
         all().find(
@@ -260,23 +282,26 @@ impl<'p> Past<'p> {
         for (id, identity) in resources.iter().filter(|(_, identity)| !self.owned.contains(*identity)) {
             let state = match self.removal(identity) {
                 Some(Removal::Retained(state)) => state,
-                // The destroy of its new stack has left no trace of what became of it, so the plan looks for it.
+                // The new stack was destroyed together with its history, so the resource may still exist. The plan
+                // looks for it.
                 Some(Removal::Moved { to, state: Some(state) }) if !self.has_history(&to.stack, log) => state,
                 _ => continue,
             };
+
             let mut state = (**state).clone();
-            // A resource that has remained in an adopted stack of CloudFormation leaves that stack when it is retained.
+            // A resource that an adoption had left in the CloudFormation stack leaves that stack when it is retained.
             if Address::from_state(&state).is_some() {
                 state.leave_stack();
             }
             retained.insert(id.clone(), state);
         }
+
         // Old history entries list no resources. Their planned changes still give the physical ids of the
         // retained ones.
         let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
             return retained;
         };
-        for (first, change) in self.left.iter().filter(|(first, _)| first.stack == *name) {
+        for (first, change) in self.retaining_changes.iter().filter(|(first, _)| first.stack == *name) {
             let id = first.address();
             let is_missing = stack.earlier_type(id) == Some(&change.type_name) && !resources.contains_key(id);
             if let Some(physical_id) = change.retained.as_ref()
@@ -290,15 +315,17 @@ impl<'p> Past<'p> {
         retained
     }
 
-    /// Returns the identities of the resources of a stack that a rolled-back run has created, and whose states do not say so.
+    /// Returns the identities of the resources of a stack that a rolled-back run has created, and whose recorded
+    /// states do not name their origin.
     fn created(&self, name: &StackName) -> BTreeSet<String> {
-        let is_created = |way: &Way| matches!(way.last_step, Some(Operation::Create | Operation::Replace));
+        let is_created =
+            |trace: &Trace| matches!(trace.last_step, Some(Operation::Create | Operation::Replace));
         let unknown = self.current().filter(|(now, state, _)| now.stack == *name && state.origin().is_none());
-        unknown.filter(|(.., way)| is_created(way)).map(|(_, state, _)| identity_of(state)).collect()
+        unknown.filter(|(.., trace)| is_created(trace)).map(|(_, state, _)| identity_of(state)).collect()
     }
 
-    /// Refuses the rollback for each resource that has moved to a stack outside of it, and would be created a
-    /// second time.
+    /// Returns an error for each resource that has moved to a stack outside of the rollback, and so would be created
+    /// a second time.
     fn refusals_of_departures(
         &self,
         name: &StackName,
@@ -339,7 +366,7 @@ impl<'p> Past<'p> {
         errors
     }
 
-    /// Returns the last run of a stack, if the rollback would have nothing to do in it.
+    /// Returns the last run of a stack, if no run has changed that stack since the rollback point.
     fn last_run_before<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
         let key = RecordKey::new(name.clone(), self.region.clone());
         let history = log.histories.get(&key).filter(|history| !point.has_changed(&key, history))?;
@@ -353,44 +380,49 @@ impl<'p> Past<'p> {
         Some(&history.entries.iter().rev().nth(point.rolled_back(&key, history).ok()?.len())?.run)
     }
 
-    /// Refuses to remove each resource that has come from a stack which does not take it back. Either that stack is outside of the
-    /// rollback, or it had already given the resource up, while the new one had not published it yet.
+    /// Returns an error for each resource that has moved here from a stack which does not take it back, so that the
+    /// rollback would remove it. Either that stack is outside of the rollback, or the rollback point lies in the
+    /// middle of the move.
     fn refusals_of_arrivals(&self, point: &RollbackPoint, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (now, state, way) in self.current().filter(|(now, _, way)| way.first.stack != now.stack) {
-            let source = self.stacks.get(&way.first.stack);
-            let is_disposable = way.last_step.is_some() || snapshot(state.type_name()).is_some();
+        for (now, state, trace) in self.current().filter(|(now, _, trace)| trace.first.stack != now.stack) {
+            let source = self.stacks.get(&trace.first.stack);
+            let is_disposable = trace.last_step.is_some() || snapshot(state.type_name()).is_some();
             if source.is_some_and(|source| is_disposable || source.listed().is_none()) {
                 continue;
             }
-            let has_place = |stack: &&Returning| stack.earlier_type(now.address()) == Some(state.type_name());
+
+            let had_address =
+                |stack: &&Returning| stack.earlier_type(now.address()) == Some(state.type_name());
             let is_listed = |stack: &Returning| {
                 stack
                     .listed()
                     .is_some_and(|listed| listed.values().any(|listed| *listed == identity_of(state)))
             };
-            // What a rolled-back run has created here is no longer the resource that had come.
-            let is_created_here = way.last_step == Some(Operation::Create);
-            let keeps_place =
-                |stack: &&Returning| has_place(stack) && (stack.listed().is_none() || is_created_here);
+
+            // If a rolled-back run has created a resource here, it is not the one that had moved here.
+            let is_created_here = trace.last_step == Some(Operation::Create);
+            let keeps_address =
+                |stack: &&Returning| had_address(stack) && (stack.listed().is_none() || is_created_here);
             let stays = self.stacks.values().copied().any(is_listed)
-                || self.stacks.get(&now.stack).is_some_and(keeps_place);
+                || self.stacks.get(&now.stack).is_some_and(keeps_address);
             if stays {
                 continue;
             }
+
             if source.is_some() {
                 let message = format!(
                     "the rollback would return to a time when `{now}` was still being moved from `{}`. Afterwards, neither stack \
                      would have the resource",
-                    way.first
+                    trace.first
                 );
-                let run = self.last_kept_run(&way.first.stack, point, log).unwrap_or("RUN");
+                let run = self.last_kept_run(&trace.first.stack, point, log).unwrap_or("RUN");
                 errors.push(refusal(message).hint(hint_of_earlier_move(run)));
             } else {
                 let message = format!(
                     "the rollback would have to move a resource back: `{now}` was moved from `{}`, and that stack is not part of \
                      the rollback",
-                    way.first
+                    trace.first
                 );
                 errors.push(refusal(message).hint(
                     "add that stack to the command, even if it has been renamed since; or deploy the earlier version \
@@ -411,10 +443,10 @@ impl<'p> Past<'p> {
             return Vec::new();
         };
         let mut errors = Vec::new();
-        for (_, state, way) in self.current().filter(|(.., way)| way.first.stack == *name) {
-            let id = way.first.address();
+        for (_, state, trace) in self.current().filter(|(.., trace)| trace.first.stack == *name) {
+            let id = trace.first.address();
             let type_name = state.type_name();
-            let was_retained = way.last_step == Some(Operation::Replace)
+            let was_retained = trace.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
                 && replacement_policy(None, state, type_name).retains();
             let is_known = rollback_resources.retained.contains_key(id)
@@ -423,7 +455,7 @@ impl<'p> Past<'p> {
                 let message = format!(
                     "`{}` was replaced and the earlier {type_name} was retained; the rollback needs the physical id of \
                      the retained one, which cdkd did not save",
-                    way.first
+                    trace.first
                 );
                 let hint = format!(
                     "look up the physical id in AWS, and add `--adopt {name}:{id}=ID`; to keep the current resource, \

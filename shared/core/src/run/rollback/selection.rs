@@ -1,4 +1,10 @@
-//! Decides which stacks take part in a rollback, and what each goes back to.
+//! Decides which stacks take part in a rollback, and to which *revision* (stored templates and settings) each
+//! returns.
+//!
+//! The input names a *target deploy*, and with it a *rollback point* just before or after that run. Each stack has a
+//! history with one entry for each run that changed it. The entries after the point are undone, and the oldest of
+//! them names the revision to restore. `read-assembly` reads the histories, and asks [`RollbackScope`] about each
+//! stack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,39 +23,40 @@ use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
 
-/// The run to which a rollback refers, and all else that decides which stacks take part.
+/// The target deploy of a rollback, and the other facts that decide which stacks take part.
 pub struct RollbackScope<'a> {
     pub log: &'a Log,
     pub run: &'a LoggedRun,
     pub summary: &'a DeploySummary,
     pub point: RollbackPoint,
-    /// The [attempts](super::attempts) for which `run` stands.
+    /// The points before the [attempts](super::attempts) that are merged into `run`.
     pub attempts: Vec<RollbackPoint>,
-    /// Whether only this run is to be rolled back. That concerns only the stacks which it has changed.
+    /// Whether only the last deploy is rolled back. Then only the stacks that it has changed take part.
     pub is_last: bool,
     pub named: NamedStacks,
-    /// The app for which the caller asks.
+    /// The name of the app in whose folder the command runs.
     pub app: Option<&'a str>,
 }
 
-/// Refuses a name that no stack with a history has.
+/// Refuses a stack name or pattern that matches no stack with a history.
 ///
 /// # Errors
 /// Returns `StackNotFound`.
 pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
-    let everywhere = NamedStacks { patterns: Vec::new(), region: named.region.clone() };
-    let known = || log.histories.keys().filter(|key| everywhere.have(key)).map(|key| key.stack.as_str());
+    let all_in_region = NamedStacks { patterns: Vec::new(), region: named.region.clone() };
+    let stack_names =
+        || log.histories.keys().filter(|key| all_in_region.have(key)).map(|key| key.stack.as_str());
     let Some(unknown) =
-        named.patterns.iter().find(|pattern| !known().any(|name| glob_matches(pattern, name)))
+        named.patterns.iter().find(|pattern| !stack_names().any(|name| glob_matches(pattern, name)))
     else {
         return Ok(());
     };
     let error = Error::new(Code::StackNotFound, format!("cdkd has no deploy history of a stack `{unknown}`"));
     let hint = format!("{} lists the stacks by their names in AWS", NextCommand::history([]));
-    Err(error.hint(hint).suggest(unknown, known()))
+    Err(error.hint(hint).suggest(unknown, stack_names()))
 }
 
-/// Returns the app that owns a stack. One that is gone belongs to the app of its last run.
+/// Returns the app that owns a stack. A stack that no longer exists belongs to the app of its last run.
 fn owner_of(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<String> {
     match record.deploy() {
         Some(deploy) => deploy.app.map(|app| app.name),
@@ -58,7 +65,7 @@ fn owner_of(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<
 }
 
 impl<'a> RollbackScope<'a> {
-    fn is_of_deploy(&self, key: &RecordKey) -> bool {
+    fn is_in_target_deploy(&self, key: &RecordKey) -> bool {
         self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
     }
 
@@ -66,8 +73,8 @@ impl<'a> RollbackScope<'a> {
         self.attempts.iter().any(|attempt| attempt.is_of(entry))
     }
 
-    /// Whether a stack that no attempt has changed has got a deploy of its own between two of them.
-    fn was_deployed_beside(&self, key: &RecordKey, history: &History) -> bool {
+    /// Whether a stack that no attempt has changed was deployed separately between two attempts.
+    fn was_deployed_between_attempts(&self, key: &RecordKey, history: &History) -> bool {
         let is_between = |entry: &EntryKey| {
             entry.occasion.is_deploy() && (self.point.at..self.run.at).contains(&entry.time())
         };
@@ -83,11 +90,13 @@ impl<'a> RollbackScope<'a> {
         !self.named.patterns.is_empty()
     }
 
-    /// Returns the runs that have created stacks since, which may have [joined](Self::has_joined) the target deploy.
+    /// Returns the stacks that were created after the rollback point, each with the run that created it. They may
+    /// have [joined](Self::has_joined) the target deploy.
     pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
         if self.is_last || self.names_stacks() {
             return Vec::new();
         }
+
         let creator = |(key, history): (&'a RecordKey, &'a History)| {
             let first = self
                 .point
@@ -97,7 +106,13 @@ impl<'a> RollbackScope<'a> {
                 .filter(|entry| entry.before == Before::New)?;
             Some((key, self.log.run_of(first)?))
         };
-        self.log.histories.iter().filter(|(key, _)| !self.is_of_deploy(key)).filter_map(creator).collect()
+
+        self.log
+            .histories
+            .iter()
+            .filter(|(key, _)| !self.is_in_target_deploy(key))
+            .filter_map(creator)
+            .collect()
     }
 
     /// Whether the rollback includes a stack that a later run has created. That run must be of the same app
@@ -105,18 +120,22 @@ impl<'a> RollbackScope<'a> {
     /// an app without a name, a shared dependency is not enough, because other apps may depend on it too.
     pub fn has_joined(&self, key: &RecordKey, later: &DeploySummary) -> bool {
         let Some(created) = later.stack(key) else { return false };
-        let is_own =
-            |stack: &LoggedStack| self.summary.stack(&stack.key()).is_some_and(|own| !own.is_dependency);
+        let is_chosen_in_target = |stack: &LoggedStack| {
+            self.summary.stack(&stack.key()).is_some_and(|member| !member.is_dependency)
+        };
         let is_same_app = match (&self.summary.app, &later.app) {
-            (Some(app), Some(other)) => app == other && later.stacks.iter().any(is_own),
-            _ => later.chosen().any(is_own),
+            (Some(app), Some(other)) => app == other && later.stacks.iter().any(is_chosen_in_target),
+            _ => later.chosen().any(is_chosen_in_target),
         };
         is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
     }
 
-    /// Returns the runs up to the rollback point that may have had a stack which a later run has created, the newest first. A destroy
-    /// deletes the history of a stack, so only their summaries tell whether it is the first of its name. The merged summary of the
-    /// attempts does not, because the stack may have been destroyed between two of them.
+    /// Returns the runs up to the rollback point that may have had an earlier stack with the name of one that was
+    /// created later. The newest comes first.
+    ///
+    /// A destroy deletes the history of a stack, so only the summaries of these runs show that the name was used
+    /// before. The merged summary of the attempts does not, because the stack may have been destroyed between two
+    /// attempts.
     pub fn possible_predecessors(&self, creation: &EntryKey) -> Vec<&'a LoggedRun> {
         if self.point.is_of(creation) {
             return Vec::new();
@@ -132,7 +151,8 @@ impl<'a> RollbackScope<'a> {
         earlier.filter(is_related).take(SEARCHED).collect()
     }
 
-    /// Says whether a stack existed at the rollback point, if this run tells and no later one does.
+    /// Returns whether a stack existed at the rollback point according to `run`, or `None` if that run does not show
+    /// it. The caller asks the newest run first.
     pub fn existed_according_to(
         &self,
         key: &RecordKey,
@@ -150,10 +170,10 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns the stacks that may go back, each with its history.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
-        let is_meant =
-            |key: &RecordKey| self.names_stacks() || self.is_of_deploy(key) || joined.contains(key);
-        let meant = self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_meant(key));
-        meant.filter(|(key, history)| !self.was_deployed_beside(key, history)).collect()
+        let is_in_scope =
+            |key: &RecordKey| self.names_stacks() || self.is_in_target_deploy(key) || joined.contains(key);
+        let in_scope = self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_in_scope(key));
+        in_scope.filter(|(key, history)| !self.was_deployed_between_attempts(key, history)).collect()
     }
 
     /// Returns the entries that the rollback reverses in a stack.
@@ -179,7 +199,8 @@ impl<'a> RollbackScope<'a> {
         Ok(rolled_back)
     }
 
-    /// Returns a warning if a stack does not go back, because it is no longer the same stack of the same app.
+    /// Returns a warning if a stack is excluded from the rollback, because it is another stack with the same name, or
+    /// belongs to another app now.
     pub fn exclusion(
         &self,
         key: &RecordKey,
@@ -203,11 +224,12 @@ impl<'a> RollbackScope<'a> {
     fn is_other_stack(&self, key: &RecordKey, rolled_back: &[(EntryKey, StoredEntry)]) -> bool {
         let Some((first, _)) = rolled_back.first() else { return false };
         let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
-        // The stack existed at the rollback point, yet a later run has found none. So it was destroyed in
-        // between, also if that run has only repeated a failed one.
+        // The stack existed at the rollback point, yet a later run found no stack. So it was destroyed in between,
+        // even if that run only retried a failed one.
         if first.before == Before::New && !self.point.is_of(first) && is_member {
             return true;
         }
+
         // A pruned stack is still the same if its own app or a rollback has brought it back.
         rolled_back.windows(2).any(|pair| {
             let [(_, last), (next, created)] = pair else { return false };
@@ -217,6 +239,7 @@ impl<'a> RollbackScope<'a> {
                 (Some(app), Some(earlier)) => app == earlier,
                 _ => created.entry.keys().any(is_of_app),
             };
+
             last.entry.revision.is_none()
                 && !matches!(next.before, Before::Revision(_))
                 && next.occasion != RunKind::Rollback
@@ -233,24 +256,28 @@ impl<'a> RollbackScope<'a> {
         let owner = owner_of(record, rolled_back);
         let member = self.summary.stack(key);
         let is_chosen = member.is_none_or(|stack| !stack.is_dependency);
-        // The caller's app counts only for a deploy from before it had a name. Otherwise the rollback of a pull request, started in
-        // the folder of the app, would roll back the deploys of production.
+
+        // The caller's app is accepted as owner only for a deploy from before the app had a name, or for named
+        // stacks. Otherwise the rollback of a pull request, started in the folder of the app, would roll back
+        // production.
         let is_of_caller = owner.is_some()
             && owner.as_deref() == self.app
             && (self.summary.app.is_none() && is_chosen || self.names_stacks());
-        let is_own = owner == self.summary.app
+        let has_same_owner = owner == self.summary.app
             || is_of_caller
             || owner.is_none() && is_chosen
             || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
-        // What the app itself has done to a dependency is rolled back, as long as its owner has not deployed it since.
+
+        // A stack of another app is rolled back if only this app has deployed it since, as a dependency.
         let is_by_app = |entry: &EntryKey| {
             self.is_attempt(entry)
                 || self.run.owner.is_some()
                     && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
         };
+
         let mut deploys =
             rolled_back.iter().map(|(entry, _)| entry).filter(|entry| entry.occasion.is_deploy());
-        !is_own && !deploys.all(is_by_app)
+        !has_same_owner && !deploys.all(is_by_app)
     }
 
     /// Refuses to roll back a deploy of another app than the caller's, unless the caller names stacks.
@@ -264,10 +291,13 @@ impl<'a> RollbackScope<'a> {
         if self.names_stacks() || stacks.is_empty() {
             return Ok(());
         }
-        let is_own = |stack: &Returning| owner_of(&stack.record, &stack.rolled_back).as_deref() == Some(app);
-        if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_own) {
+
+        let is_of_app =
+            |stack: &Returning| owner_of(&stack.record, &stack.rolled_back).as_deref() == Some(app);
+        if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_of_app) {
             return Ok(());
         }
+
         Err(refusal(format!(
             "the run `{}` is not a deploy of the app `{app}`, which is in the current folder",
             self.run.name
@@ -290,9 +320,9 @@ impl<'a> RollbackScope<'a> {
     /// Returns a warning for each stack of the target deploy that a run has changed since, and that the input does not select.
     pub fn unselected(&self) -> Vec<String> {
         let histories = self.log.histories.iter().filter(|(key, _)| self.summary.stack(key).is_some());
-        let left =
+        let omitted =
             histories.filter(|(key, history)| !self.named.have(key) && self.point.has_changed(key, history));
-        left.map(|(key, _)| self.left_behind(key, "it is not selected")).collect()
+        omitted.map(|(key, _)| self.left_behind(key, "it is not selected")).collect()
     }
 
     /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,
@@ -306,7 +336,8 @@ impl<'a> RollbackScope<'a> {
         format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
     }
 
-    /// Returns the other stacks of the unfinished moves of a rollback's stacks. A new stack gets its entry only in its turn.
+    /// Returns the stacks that have to join the rollback, because they share an unfinished move with one of its
+    /// stacks. They may have no history entry, because a new stack gets one only when its deploy starts.
     pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, Returning>) -> BTreeSet<RecordKey> {
         let mut missing = BTreeSet::new();
         for (key, stack) in stacks {
@@ -314,12 +345,13 @@ impl<'a> RollbackScope<'a> {
                 stack.record.move_partners().into_iter().map(|name| RecordKey::new(name, key.region.clone())),
             );
         }
-        missing.retain(|key| !stacks.contains_key(key) && self.is_as_then(key));
+        missing.retain(|key| !stacks.contains_key(key) && self.is_unchanged_since_point(key));
         missing
     }
 
-    /// Returns the stacks from which a rolled-back run has moved resources, and that have no entry of it. Earlier versions of cdkd write
-    /// that only in the turn of a stack. Each has the logical ids that the resources had there.
+    /// Returns the stacks from which a rolled-back run has moved resources, but that have no history entry of that
+    /// run, each with the old logical ids of these resources. Earlier versions of cdkd write the entry only when the
+    /// deploy of the stack starts.
     pub fn missing_sources(
         &self,
         stacks: &BTreeMap<RecordKey, Returning>,
@@ -331,11 +363,11 @@ impl<'a> RollbackScope<'a> {
                 missing.entry(source).or_default().push(moved.from.address().to_string().into());
             }
         }
-        missing.retain(|key, _| !stacks.contains_key(key) && self.is_as_then(key));
+        missing.retain(|key, _| !stacks.contains_key(key) && self.is_unchanged_since_point(key));
         missing
     }
 
-    fn is_as_then(&self, key: &RecordKey) -> bool {
+    fn is_unchanged_since_point(&self, key: &RecordKey) -> bool {
         self.log.histories.get(key).is_none_or(|history| !self.point.has_changed(key, history))
     }
 
@@ -352,6 +384,7 @@ impl<'a> RollbackScope<'a> {
         if !is_first || stacks.values().all(|stack| stack.record.is_new()) {
             return Ok(());
         }
+
         let message = format!(
             "the deploy `{}` created all of its stacks, so there is no earlier deploy to roll back to",
             self.run.name
@@ -368,7 +401,7 @@ pub fn cannot_go_back(key: &RecordKey, first: &EntryKey, why: &str) -> Error {
         .hint("check out the earlier version of the app and deploy it, or name only the other stacks")
 }
 
-/// Returns the error for a revision that was deleted. `kept` is the last earlier entry whose revision still exists.
+/// Returns the error for a revision that was deleted. `kept` is the newest earlier entry whose revision still exists.
 pub fn revision_is_gone(key: &RecordKey, first: &EntryKey, kept: Option<&EntryKey>) -> Error {
     let why = "its templates from that time are no longer kept; a scrub deletes those that have a secret in plain text";
     let error = cannot_go_back(key, first, why);

@@ -1,4 +1,8 @@
-//! Finds the run that a rollback means. It never guesses: where several apps could be meant, it lists them and refuses.
+//! Finds the run that a rollback refers to in the log of deploys: a run that the user has named, or the last deploy.
+//!
+//! The key of a run in the log shows only its time, name and a digest of its *owner* (the app, or the caller if the
+//! app has no name). All else is in its summary, which costs a read. So the search first narrows the runs by their
+//! keys. It never guesses: if several apps could be meant, it lists them and refuses.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +21,14 @@ use crate::revision::log::{BEFORE, Log, LoggedRun, RollbackPoint, owner_of};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::timestamp::Timestamp;
 
-/// How many characters of the name of a run are enough, if no other begins with them.
-const SHORTEST: usize = 8;
-/// How many summaries are read of runs whose keys do not suggest that they are meant.
+/// The shortest prefix of a run's name that is accepted, if it is unique.
+const MIN_NAME_PREFIX: usize = 8;
+/// The most summaries that are read of runs whose keys alone do not make them likely matches.
 pub(super) const SEARCHED: usize = 500;
 /// How many summaries are read at once.
-const IN_FLIGHT: usize = 8;
+const CONCURRENT_READS: usize = 8;
 /// How many apps, and how many stacks of each, a refusal names.
-const NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// A run with its summary.
 pub(crate) type ReadRun<'l> = (&'l LoggedRun, DeploySummary);
@@ -33,23 +37,25 @@ impl Log {
     /// Finds the run that an input names, and the rollback point before or after it.
     ///
     /// # Errors
-    /// Returns `CannotRollBack` unless exactly one name fits.
+    /// Returns `CannotRollBack` unless exactly one name matches.
     pub fn find(&self, rollback_to: &str) -> Result<(&LoggedRun, RollbackPoint)> {
         let (name, is_before) =
             rollback_to.strip_suffix(BEFORE).map_or((rollback_to, false), |name| (name, true));
         // A full name wins, even if it is also the beginning of a longer one.
         let is_exact = self.runs.iter().any(|run| run.name == name);
-        let fits = |run: &&LoggedRun| {
-            run.name == name || !is_exact && name.len() >= SHORTEST && run.name.starts_with(name)
+        let is_match = |run: &&LoggedRun| {
+            run.name == name || !is_exact && name.len() >= MIN_NAME_PREFIX && run.name.starts_with(name)
         };
-        let mut alike = self.runs.iter().filter(fits);
-        let why = match alike.next() {
+
+        let mut matching = self.runs.iter().filter(is_match);
+        let why = match matching.next() {
             None => format!("the history has no run `{name}` to roll back to"),
-            Some(newest) if alike.all(|run| run.name == newest.name) => {
+            Some(newest) if matching.all(|run| run.name == newest.name) => {
                 return Ok((newest, newest.point(is_before)));
             }
             Some(_) => format!("the names of several runs begin with `{name}`"),
         };
+
         Err(refusal(why).hint(format!(
             "{} lists the deploys whose names you can pass to `--to`. A run that only redeployed importing stacks with new values \
              cannot be named",
@@ -57,7 +63,8 @@ impl Log {
         )))
     }
 
-    /// Returns the stacks that a run has changed, or was about to. Those that are gone, or were never created, have no entry of it.
+    /// Returns the stacks that a run has changed, or was about to change. The latter have no history entry of the run
+    /// if they were destroyed since, or never created.
     fn touched(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
         let (run, summary) = read;
         let would_have_entry = |key: &RecordKey| {
@@ -86,13 +93,15 @@ impl NamedStacks {
         Self { patterns: input.stacks.clone(), region: input.region.clone() }
     }
 
+    /// Whether the stack `key` is one of the named stacks.
     pub fn have(&self, key: &RecordKey) -> bool {
         self.region.as_ref().is_none_or(|region| *region == key.region)
             && (self.patterns.is_empty()
                 || self.patterns.iter().any(|pattern| glob_matches(pattern, key.stack.as_str())))
     }
 
-    /// Returns the time since which each of the stacks has a history. There is none if a pattern may stand for a stack without one.
+    /// Returns the time since which all named stacks have a history. Returns `None` if a pattern may match a stack
+    /// without a history.
     fn recorded_since(&self, log: &Log) -> Option<Timestamp> {
         let mut since = None;
 
@@ -113,7 +122,8 @@ impl NamedStacks {
 pub enum Deployer {
     /// Any deploy of the named stacks is meant.
     Anybody,
-    /// The same, but the stacks stand for an app without a name. A stack that it has dropped since counts too.
+    /// As `Anybody`, but the stacks identify an app without a name. A stack that the app has dropped since is
+    /// included.
     AppOfStacks,
     App(String),
     Caller(String),
@@ -162,22 +172,22 @@ impl LastDeploy {
         reader: &R,
     ) -> std::result::Result<ReadRun<'l>, R::Error> {
         let mut candidates = self.candidates(log);
-        // The log has the newest run first, so no run after a certain match can be the last deploy.
+        // The log has the newest run first, so the runs after a certain match are older and need not be read.
         if let Some(certain) =
-            candidates.iter().position(|run| self.is_own(run) == Some(true) && self.has_stacks(run))
+            candidates.iter().position(|run| self.is_by_deployer(run) == Some(true) && self.has_stacks(run))
         {
             candidates.truncate(certain + 1);
         }
 
-        for runs in candidates.chunks(IN_FLIGHT) {
-            if let Some(last) = self.read_meant(runs, log, reader).await?.into_iter().next() {
+        for runs in candidates.chunks(CONCURRENT_READS) {
+            if let Some(last) = self.read_matching(runs, log, reader).await?.into_iter().next() {
                 return Ok(last);
             }
         }
-        Err(self.has_no_deploy().into())
+        Err(self.no_deploy_error().into())
     }
 
-    /// Returns the deploys that may be meant, as far as the keys in the log tell. The last one comes first.
+    /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         let horizons = log.horizons(|_| true);
         let recorded_since = self.stacks.recorded_since(log);
@@ -190,11 +200,11 @@ impl LastDeploy {
 
         let mut candidates = Vec::new();
         let mut owners = BTreeSet::new();
-        for run in log.runs.iter().filter(|run| run.is_deploy() && self.is_own(run) != Some(false)) {
+        for run in log.runs.iter().filter(|run| run.is_deploy() && self.is_by_deployer(run) != Some(false)) {
             let is_last_of_owner = owners.insert(&run.owner);
             let has_stacks = self.has_stacks(run);
 
-            let is_likely = has_stacks && (self.is_own(run).is_some() || is_last_of_owner);
+            let is_likely = has_stacks && (self.is_by_deployer(run).is_some() || is_last_of_owner);
             if is_likely || candidates.len() < SEARCHED && (has_stacks || may_lack_entry(run)) {
                 candidates.push(run);
             }
@@ -202,8 +212,9 @@ impl LastDeploy {
         candidates
     }
 
-    /// Whether a run is one of the deployer. `None` means that its key does not tell, so its summary has to be read.
-    fn is_own(&self, run: &LoggedRun) -> Option<bool> {
+    /// Whether the deployer has made a run. Returns `None` if the key does not show that, so that the summary has to
+    /// be read.
+    fn is_by_deployer(&self, run: &LoggedRun) -> Option<bool> {
         match (&self.deployer, &run.owner) {
             (Deployer::Anybody | Deployer::AppOfStacks, _) => Some(true),
             (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
@@ -216,8 +227,8 @@ impl LastDeploy {
         run.changed.iter().any(|key| self.stacks.have(key))
     }
 
-    /// Reads the summaries of deploys, and returns those that the deployer has made of the stacks.
-    async fn read_meant<'l, R: LogReader>(
+    /// Reads the summaries of `runs`, and keeps the runs in which the deployer has changed the named stacks.
+    async fn read_matching<'l, R: LogReader>(
         &self,
         runs: &[&'l LoggedRun],
         log: &Log,
@@ -225,7 +236,7 @@ impl LastDeploy {
     ) -> std::result::Result<Vec<ReadRun<'l>>, R::Error> {
         let read = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
         let mut deploys: Vec<ReadRun<'l>> =
-            stream::iter(runs.iter().copied()).map(read).buffered(IN_FLIGHT).try_collect().await?;
+            stream::iter(runs.iter().copied()).map(read).buffered(CONCURRENT_READS).try_collect().await?;
 
         deploys.retain(|deploy| {
             self.has_made(&deploy.1) && log.touched(deploy).iter().any(|key| self.stacks.have(key))
@@ -244,11 +255,11 @@ impl LastDeploy {
         let mut owners = BTreeSet::new();
         let mut stacks = BTreeSet::new();
 
-        // The caller's apps without a name have one owner, so only their stacks tell them apart.
+        // All unnamed apps of a caller have the same owner, so only their stacks tell them apart.
         let mut latest = Vec::new();
         for run in &candidates {
             let mut is_latest = owners.insert(&run.owner);
-            if self.is_own(run) == Some(true) || run.owner.is_none() {
+            if self.is_by_deployer(run) == Some(true) || run.owner.is_none() {
                 for key in &run.changed {
                     is_latest |= stacks.insert(key);
                 }
@@ -259,13 +270,13 @@ impl LastDeploy {
         }
 
         let mut deploys = vec![last.clone()];
-        deploys.extend(self.read_meant(&latest, log, reader).await?);
+        deploys.extend(self.read_matching(&latest, log, reader).await?);
         if check_one_app(log, &deploys).is_ok() {
             return Ok(());
         }
 
         // An earlier deploy may connect what looks like separate apps.
-        Ok(check_one_app(log, &self.read_meant(&candidates, log, reader).await?)?)
+        Ok(check_one_app(log, &self.read_matching(&candidates, log, reader).await?)?)
     }
 
     fn has_made(&self, summary: &DeploySummary) -> bool {
@@ -276,7 +287,7 @@ impl LastDeploy {
         }
     }
 
-    fn has_no_deploy(&self) -> Error {
+    fn no_deploy_error(&self) -> Error {
         let whose = match &self.deployer {
             Deployer::App(name) => format!("the app `{name}`"),
             Deployer::Caller(_) => "yours".to_owned(),
@@ -300,7 +311,7 @@ impl LastDeploy {
         let mut unchecked = log.touched(&attempts.last);
         unchecked.retain(|key| self.stacks.have(key));
 
-        // For each stack, only the newest rollback counts.
+        // For each stack, only the newest rollback matters.
         for rollback in log.runs.iter().filter(|run| run.at > deploy.at && run.kind == RunKind::Rollback) {
             let stacks: Vec<RecordKey> =
                 unchecked.extract_if(.., |key| rollback.changed.contains(key)).collect();
@@ -333,14 +344,15 @@ impl LastDeploy {
     }
 }
 
-/// Refuses to choose if the deploys of a caller are those of several apps which still have stacks. Deploys belong to the same app if
-/// they give the same name, or have a stack in common.
+/// Refuses to choose if the deploys of a caller belong to several apps that still have stacks. Two deploys belong to
+/// the same app if they have the same app name, or a stack in common.
 fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     struct App<'d> {
         last: &'d LoggedRun,
         names: BTreeSet<&'d String>,
         stacks: BTreeSet<RecordKey>,
     }
+
     let mut apps: Vec<App<'_>> = Vec::new();
     for (run, summary) in deploys.iter().rev() {
         let mut app = App {
@@ -348,9 +360,11 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
             names: summary.app.iter().collect(),
             stacks: summary.chosen().map(LoggedStack::key).collect(),
         };
+
         let is_same = |other: &mut App<'_>| {
             !other.names.is_disjoint(&app.names) || !other.stacks.is_disjoint(&app.stacks)
         };
+
         // One deploy can connect several groups that have looked like separate apps so far.
         for other in apps.extract_if(.., is_same).collect::<Vec<_>>() {
             app.names.extend(other.names);
@@ -358,21 +372,24 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
         }
         apps.push(app);
     }
+
     apps.reverse();
     let mut apps = apps.into_iter();
     let latest = apps.next();
     let others = apps.filter(|app| app.stacks.iter().any(|key| log.histories.contains_key(key)));
     let describe = |app: App<'_>| {
         let stacks: Vec<String> = app.stacks.iter().map(|key| key.stack.to_string()).collect();
-        format!("`{}` of {}", app.last.name, abridged(&stacks, NAMED, ", "))
+        format!("`{}` of {}", app.last.name, abridged(&stacks, MAX_LISTED, ", "))
     };
+
     let listed: Vec<String> = latest.into_iter().chain(others).map(describe).collect();
     if listed.len() < 2 {
         return Ok(());
     }
+
     let message = format!(
         "you have deployed several apps, so it is unclear which to roll back. Their last deploys are {}",
-        abridged(&listed, NAMED, "; ")
+        abridged(&listed, MAX_LISTED, "; ")
     );
     Err(refusal(message).hint("name the stacks to roll back, or run the command in the folder of the app"))
 }

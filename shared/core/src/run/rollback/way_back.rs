@@ -1,5 +1,8 @@
-//! Decides which command rolls back a deploy. It follows the rules of a rollback, so that the command is not refused, and does not return
-//! to what a failed deploy has left half done.
+//! Finds the command that undoes a deploy, for the hints of errors and notices.
+//!
+//! The command is a rollback to before the first of the deploy's *attempts* (the run, and the failed runs that it
+//! retried), or a destroy if the deploy has created all its stacks. This follows the rules of a real rollback, so
+//! that the command is not refused, and does not return to a half-deployed state.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +27,7 @@ pub enum WayBack {
     /// The deploy has created all of its stacks, so there is nothing to go back to.
     Destroy {
         stacks: BTreeSet<RecordKey>,
-        /// The logical ids of the resources that are older than the deploy, and so have to stay.
+        /// The logical ids of the existing resources that the deploy has imported. The destroy has to retain them.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         imported: BTreeSet<String>,
         /// The names of the stacks with termination protection.
@@ -34,10 +37,11 @@ pub enum WayBack {
 }
 
 impl WayBack {
-    /// The detail of an error that has the way back from its run.
+    /// The name of the error detail that holds the way back from the failed run.
     pub const DETAIL: &str = "wayBack";
 
-    /// Finds how the named stacks get rid of a run and its earlier attempts. Returns `None` if these have left nothing.
+    /// Finds how to undo a run and its earlier attempts in the named stacks. Returns `None` if there is nothing to
+    /// undo.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -68,7 +72,8 @@ impl WayBack {
             let mut stacks = BTreeSet::new();
             let mut protected = Vec::new();
             for key in summary.keys() {
-                // A destroy refuses a stack that was not started, or whose rollback has removed it.
+                // A stack without a record is left out, because a destroy would refuse it. It was never started, or
+                // its rollback has removed it.
                 let Some(body) = reader.read_record(&key).await? else { continue };
                 let deploy = Record::parse(&body, &key).ok().and_then(|record| record.deploy());
                 if deploy.is_some_and(|deploy| deploy.termination_protection) {
