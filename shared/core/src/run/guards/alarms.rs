@@ -1,4 +1,7 @@
-//! Says why an alarm stops a deploy.
+//! The errors of a deploy that is stopped by one of its rollback triggers, which are CloudWatch alarms.
+//!
+//! The alarms are checked before the deploy, where a problem refuses it, and during the deploy, where a problem rolls
+//! it back.
 
 use crate::error::{Code, Error};
 use crate::name::RecordKey;

@@ -1,6 +1,8 @@
-//! What the caller and the installation demand of a plan: an approval, a saved plan, protection of data, rules and alarms.
+//! *Guards* are the conditions that a plan must meet before a run may change anything: an approval, a match with a
+//! saved plan, the protection of data, the rules of the installation, and alarms.
 //!
-//! A plan is compared with these demands in [`super::plan`]. Start with [`Guards`].
+//! They come from the input of the run and from the administrator. This folder describes them, and [`super::plan`]
+//! checks a plan against them. Start with [`Guards`].
 
 pub mod alarms;
 pub mod plan_outline;
@@ -19,9 +21,9 @@ use crate::run::guards::saved_plan::Basis;
 /// The conditions on which a run may change anything.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Guards {
-    /// The changes that are refused, because somebody has to approve them.
+    /// Which changes need an approval. A plan with such changes is refused.
     pub approval: Approval,
-    /// Whether the approval extends to everything about which a person at a terminal is asked.
+    /// Whether the run also stops for everything that `cdkdctl` would ask a user at a terminal to confirm.
     pub stops_to_ask: bool,
     pub data: DataGuard,
     /// The plan that the input names.
@@ -36,7 +38,7 @@ pub struct Guards {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataGuard {
     pub refuses_loss: bool,
-    /// The names of the resources whose data may go all the same.
+    /// The names of the resources whose data may be lost anyway.
     pub allowed: Vec<String>,
 }
 
@@ -44,7 +46,7 @@ pub struct DataGuard {
 pub enum ApprovedPlan {
     /// What the plan of each stack was made from, by the id of the stack.
     Deploy(BTreeMap<String, Basis>),
-    /// The id of the plan, which follows from its steps.
+    /// The id of the plan, which is a digest of its steps.
     Destroy(String),
 }
 
@@ -72,7 +74,6 @@ impl Guards {
     }
 
     pub(crate) fn guards_data(&self, key: &RecordKey) -> bool {
-        // Such a rollback deletes only what its deploy has created, or was allowed to delete.
         self.data.refuses_loss || self.rules.guards_data(key)
     }
 
@@ -80,7 +81,8 @@ impl Guards {
         self.rules.needs_saved_plan(key)
     }
 
-    /// Whether a stack may do nothing but what the plan of the run shows.
+    /// Whether every step of a stack must be in the plan of the whole run, even when the stack is planned again
+    /// later.
     pub(crate) fn binds_every_step(&self, key: &RecordKey) -> bool {
         self.approved.is_some()
             || self.stops_to_ask

@@ -1,5 +1,8 @@
-//! A deploy first finishes the calls that a stopped run has left open. That changes the record and the steps, so their digests cannot
-//! tell whether a [saved plan](super::saved_plan) still holds. It does if all that is left to do is within what was approved.
+//! Checks a [saved plan](super::saved_plan) for a stack on which an earlier run was stopped.
+//!
+//! The stopped run may have left *open calls*: AWS calls that were sent, but whose outcome is not recorded. A deploy
+//! finishes them first. That changes the state record and the steps, so their digests no longer match the saved plan.
+//! Instead, two outlines are compared: the saved plan still holds if it allows every remaining step.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +21,11 @@ use crate::state::Record;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlanOutline {
-    /// The revision that the stack has published.
+    /// The revision (templates and settings) of the last successful deploy of the stack.
     revision: Option<Digest>,
     /// The logical ids with open calls. The plan has warned that it does not know their results.
     unfinished: BTreeSet<ResourceAddress>,
-    /// The identities of the resources that these ids have had.
+    /// The identities of the physical resources that the record had under these logical ids.
     known_resources: BTreeSet<String>,
     steps: Vec<StepOutline>,
 }
@@ -64,7 +67,7 @@ impl PlanOutline {
         }
     }
 
-    /// Whether no other deploy has published since.
+    /// Whether no other deploy has succeeded since this outline was made.
     pub(super) fn has_same_deploy(&self, now: &Self) -> bool {
         self.revision == now.revision
     }
@@ -89,7 +92,8 @@ impl PlanOutline {
         };
 
         match step.operation {
-            // A check changes its resource only if another step does, and a removal is judged by its resource.
+            // A check changes its resource only if another step does. Deletes and retains are left to
+            // `allows_removal`.
             Check | Note | Delete | Retain => true,
             Update => is_unfinished || was_approved_as(&[Update, Check, Replace]),
             Create => was_approved_as(&[Create, Replace]),
@@ -105,7 +109,8 @@ impl PlanOutline {
             self.unfinished.contains(&step.address) && !self.known_resources.contains(&removal.identity);
         let mut approved = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
 
-        // No plan has shown the data of a store that the stopped run has created.
+        // A resource that the stopped run has created may be removed, unless it holds data: no plan has shown that
+        // loss.
         was_made_by_open_call && !removal.loses_data || approved.any(|approved| approved.covers(removal))
     }
 }

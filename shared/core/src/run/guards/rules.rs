@@ -1,4 +1,8 @@
-//! The rules that an administrator has set for the installation. `docs/reference/installation-rules.md` describes them.
+//! The rules that an administrator has set for the cdkd installation, such as "`Prod*` changes only by a saved plan".
+//!
+//! The checks of a plan ask [`Rules`] which rules apply to a stack. This file also has the request to, and the
+//! response of, the *review function*: the administrator's Lambda function that allows or refuses a plan.
+//! `docs/reference/installation-rules.md` describes the rules.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -17,7 +21,7 @@ use crate::text::one_line;
 /// The version of the document that the review function gets.
 const FORMAT_VERSION: u64 = 1;
 /// How many stacks or reasons a refusal names, and how many characters a reason may have.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 const LONGEST_REASON: usize = 500;
 
 /// Each list has patterns of stack names.
@@ -34,27 +38,31 @@ pub struct Rules {
     pub function: Option<String>,
 }
 
-fn covers(patterns: &[String], key: &RecordKey) -> bool {
+fn matches_any(patterns: &[String], key: &RecordKey) -> bool {
     patterns.iter().any(|pattern| glob_matches(pattern.trim(), key.stack.as_str()))
 }
 
-/// Whether any name of a stack matches the pattern of a rule. A construct path such as `Prod/*` does not.
+/// Whether a pattern can match any valid stack name. A construct path such as `Prod/*` cannot.
 pub fn can_match_stack(pattern: &str) -> bool {
     pattern.replace(['*', '?'], "a").parse::<StackName>().is_ok()
 }
 
 impl Rules {
     pub fn needs_saved_plan(&self, key: &RecordKey) -> bool {
-        covers(&self.saved_plans, key)
+        matches_any(&self.saved_plans, key)
     }
 
     pub fn guards_data(&self, key: &RecordKey) -> bool {
-        covers(&self.named_losses, key)
+        matches_any(&self.named_losses, key)
     }
 
     /// Returns the review function if it has to see the plans of a run that changes these stacks.
     pub fn reviewer(&self, changed: &[RecordKey]) -> Option<&str> {
-        if changed.iter().any(|key| covers(&self.reviewed, key)) { self.function.as_deref() } else { None }
+        if changed.iter().any(|key| matches_any(&self.reviewed, key)) {
+            self.function.as_deref()
+        } else {
+            None
+        }
     }
 
     /// Whether any rule concerns one of these stacks.
@@ -77,11 +85,11 @@ impl Rules {
 pub fn saved_plan_rule_in_words(stacks: &[String]) -> String {
     format!(
         "an administrator's rule (`SavedPlanStacks`) allows changing {} only by a saved plan, which works like a change set",
-        abridged(stacks, NAMED, ", ")
+        abridged(stacks, MAX_LISTED, ", ")
     )
 }
 
-/// Returns the id of the plan of a destroy. Nothing is stored for it, because it follows from the plans of the stacks.
+/// Returns the plan id of a destroy. It is a digest of the steps of all stacks, so nothing has to be stored.
 pub(crate) fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
     let steps = |plan: &Plan| {
         let mut steps: Vec<_> = plan
@@ -106,12 +114,13 @@ pub fn review_request(run: &Run, action: Action, claims: &Claims, shown: &[Stack
     })
 }
 
-/// Reads the response of the review function, or why there is none. Only a clear yes lets the run go on.
+/// Interprets the response of the review function, or the reason why it failed. Only `"allow": true` lets the run
+/// continue.
 pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
     let refuse = |message: String, hint: &str| {
         Err(Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "review"))
     };
-    let broken =
+    let fix_function_hint =
         "ask an administrator to fix the Lambda function in the installation's parameter `ReviewFunction`";
     match response {
         Ok(response) if response["allow"] == true => Ok(()),
@@ -122,8 +131,9 @@ pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
             let why = if reasons.is_empty() {
                 "it gives no reason".to_owned()
             } else {
-                abridged(&reasons, NAMED, "; ")
+                abridged(&reasons, MAX_LISTED, "; ")
             };
+
             refuse(
                 format!("the review function, which your administrators have set up to check deploys, refuses the plan: {why}"),
                 "change the app, or ask the administrators of the cdkd installation",
@@ -132,9 +142,9 @@ pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
         Ok(_) => refuse(
             "the review function, which has to allow each deploy, returned no decision: its response has no `allow` \
              that is true or false".to_owned(),
-            broken,
+            fix_function_hint,
         ),
-        Err(why) => refuse(format!("the review function, which has to allow each deploy, returned no decision: {why}"), broken),
+        Err(why) => refuse(format!("the review function, which has to allow each deploy, returned no decision: {why}"), fix_function_hint),
     }
 }
 

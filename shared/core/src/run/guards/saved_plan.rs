@@ -1,5 +1,8 @@
-//! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id
-//! stands for (requirement U8).
+//! A *saved plan* is the result of a dry run that can be deployed later, like a CloudFormation change set.
+//!
+//! It stores the input, and digests of everything that the plan was made from ([`Basis`]). The deploy plans again,
+//! and is refused if a digest differs. The id of a saved plan is the digest of its document, so nobody can change
+//! what an id stands for (requirement U8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +34,7 @@ pub struct SavedPlan {
     upload: UploadVersion,
     /// What the plan of each stack was made from, by the id of the stack.
     pub stacks: BTreeMap<String, Basis>,
-    /// The execution of the plan, if it has run macros of the user or read templates from S3. The deploy takes the results of that one.
+    /// The execution of the dry run, if it ran macros or read templates from S3. The deploy reuses its results.
     #[serde(default, rename = "expandedBy", skip_serializing_if = "Option::is_none")]
     pub expanded_by: Option<String>,
 }
@@ -48,10 +51,11 @@ pub struct Basis {
     lookups: Digest,
     templates: Digest,
     steps: Digest,
-    /// The ids of the readers from which the plan may take a resource. Plans of earlier versions of cdkd do not say.
+    /// The ids of the *readers* (stacks that use `Fn::GetStackOutput`) that may lose a resource by this plan. Plans
+    /// of earlier versions of cdkd lack this field.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
-    /// What counts instead of `record` and `steps` if a stack of the run had to be recovered first.
+    /// Is compared instead of `record` and `steps` if the deploy first had to finish the calls of a stopped run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outline: Option<PlanOutline>,
 }
@@ -64,6 +68,7 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
     if input["planId"].is_null() {
         return Ok(None);
     }
+
     let (mut given, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
     let id = given.start.plan_id.clone().filter(|id| is_plan_id(id));
     let id = id.ok_or_else(|| {
@@ -71,6 +76,7 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
     })?;
     let Options { dry_run, publish_only, .. } = given.start.options;
     given.start.allow_data_loss.clear();
+
     let mut others = planned_part(given);
     others.start.options =
         Options { dry_run, publish_only, on_data_loss: OnDataLoss::Allow, ..others.start.options };
@@ -86,7 +92,7 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
     }
 }
 
-/// Leaves out of an input what only decides how a plan is carried out.
+/// Removes the fields of an input that only affect how a plan is carried out, not what it changes.
 fn planned_part(given: DeployRequest) -> DeployRequest {
     let options = given.start.options.split().planning;
     let start = StartDeploy { options, plan_id: None, started_by: String::new(), ..given.start };
@@ -148,7 +154,7 @@ impl SavedPlan {
         input
     }
 
-    /// Refuses another upload than the one that was planned.
+    /// Refuses an upload that differs from the one that was planned.
     pub fn check_upload(&self, found: &UploadVersion) -> Result<()> {
         if self.upload == *found { Ok(()) } else { Err(outdated("the uploaded assembly has changed")) }
     }
@@ -163,7 +169,8 @@ pub(crate) fn outdated(why: &str) -> Error {
         .hint(format!("{MAKE_NEW_PLAN}, review it, and deploy it"))
 }
 
-/// A saved plan knows neither the folder of its app nor its context, and a command without them would plan something else.
+/// The hint has no command: a saved plan knows neither the folder nor the context of its app, and a command without
+/// them would plan something else.
 const MAKE_NEW_PLAN: &str = "make a new plan by repeating the command or the job that made this one";
 
 /// Notes in a `PlanOutdated` that another run has changed a stack.
@@ -171,7 +178,7 @@ pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
     error.detail("changedStack", json!(key))
 }
 
-/// Returns the first stack of which an error, or a part of it, says so.
+/// Returns the first stack that `with_changed_stack` has noted in an error, or in one of its parts.
 pub fn changed_stack(error: &Error) -> Option<RecordKey> {
     let details = error.details();
     let mut parts = details.get("errors").and_then(Value::as_array).into_iter().flatten();
@@ -194,8 +201,9 @@ pub(crate) fn digest_of_records<'r>(records: impl Iterator<Item = (&'r StackPath
     digest(records.map(|(path, record)| (path, without_doubts(record.content()))).collect())
 }
 
-/// A run confirms [doubtful](crate::state::ResourceState::is_doubtful) resources before it plans, and a dry run does not. A resource
-/// that turns out to be gone still changes the record. The same holds for the calls that a run gives up before it plans.
+/// Removes the parts of a record that a real run changes before it plans, but a dry run does not: the marks of
+/// [doubtful](crate::state::ResourceState::is_doubtful) (possibly deleted) resources, and the unanswered calls. A
+/// resource that turns out to be gone still changes the digest.
 fn without_doubts(mut record: Value) -> Value {
     if let Some(Value::Object(deploy)) = record.get_mut("deploy") {
         deploy.shift_remove("unansweredCalls");
@@ -208,17 +216,18 @@ fn without_doubts(mut record: Value) -> Value {
             _ => Vec::new(),
         };
 
-        for own in states.into_iter().filter_map(|state| state.pointer_mut("/metadata/cdkd")?.as_object_mut())
+        for cdkd_metadata in
+            states.into_iter().filter_map(|state| state.pointer_mut("/metadata/cdkd")?.as_object_mut())
         {
-            own.shift_remove("doubtful");
+            cdkd_metadata.shift_remove("doubtful");
         }
     }
     record
 }
 
 impl Basis {
-    /// `record` is the digest of the stack's records, and `settings` has its templates and the rest that its plan depends on. `run`
-    /// are all stacks of the run. What a stack reads from these follows from their own plans.
+    /// `record` is the digest of the stack's records, and `settings` has its templates and other settings. `run`
+    /// lists all stacks of the run. Values from those stacks are left out, because their own plans determine them.
     pub fn new(record: Digest, settings: Value, plan: &Plan, run: &[RecordKey]) -> Self {
         let outside =
             |found: &FoundValue| (!run.contains(&lock_of(&found.producer))).then(|| found.value.clone());
@@ -242,6 +251,7 @@ impl Basis {
         }
     }
 
+    /// Describes the first difference between this approved basis and the current one.
     fn change(&self, now: &Self) -> Option<&'static str> {
         let readers = self.losing_readers.as_ref().zip(now.losing_readers.as_ref());
         let has_more_readers = readers.is_some_and(|(approved, now)| !now.is_subset(approved));
@@ -268,8 +278,9 @@ pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey,
         return Err(outdated("the deploy would now include different stacks"));
     }
     let changed = now.iter().filter_map(|(key, now)| {
-        let change =
-            approved.get(&id_in_run(key)).map_or(Some("it was not planned"), |then| then.change(now))?;
+        let change = approved
+            .get(&id_in_run(key))
+            .map_or(Some("it was not planned"), |planned| planned.change(now))?;
         let error = outdated(&format!("{key}: {change}"));
         Some(if change == OTHER_RECORD { with_changed_stack(error, key) } else { error })
     });

@@ -1,4 +1,7 @@
-//! Finds out whether the plan of a stack stays the same, whatever the other stacks of the run do.
+//! Finds out whether the plan of a stack is *certain*: it stays the same, whatever the earlier stacks of the run do.
+//!
+//! All stacks are planned before any is deployed, so a plan may rely on an import or an SSM parameter that an earlier
+//! stack then changes. A run may skip a stack as unchanged only if its empty plan is certain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +11,10 @@ use crate::run::stack::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
 use crate::state::Provenance;
 
-/// What is certain of the stacks of a deploy before any is deployed. They are added in the order of the run.
+/// Tracks which values of a deploy are certain. The stacks are added in deploy order.
 pub struct Certainty {
     stacks: Vec<RecordKey>,
-    /// The outputs and exports that will have the values of the plan, by their records.
+    /// The names of the outputs and exports whose planned values are certain, by stack or nested stack.
     values: BTreeMap<RecordKey, BTreeSet<String>>,
     has_changes: bool,
 }
@@ -21,11 +24,12 @@ impl Certainty {
         Self { stacks: stacks.to_vec(), values: BTreeMap::new(), has_changes: false }
     }
 
-    /// Adds the next stack. `is_idle` says whether its commit would write nothing. Returns whether it is unchanged.
+    /// Adds the next stack, and returns whether it is certain to be unchanged. `is_idle` says that its plan would
+    /// write nothing.
     pub fn add(&mut self, stack: &UnplannedStack, planned: &Planned, is_idle: bool) -> bool {
-        let holds = self.holds(stack, planned);
-        let is_certain = holds && !waits(planned);
-        if holds {
+        let inputs_stay_valid = self.inputs_stay_valid(stack, planned);
+        let is_certain = inputs_stay_valid && !lacks_values(planned);
+        if inputs_stay_valid {
             let rerouted = rerouted_exports(stack);
             for (path, part) in &planned.parts {
                 self.values.insert(path.record_key(stack.key()), &part.certain - &rerouted);
@@ -35,43 +39,44 @@ impl Certainty {
         is_certain && is_idle
     }
 
-    /// Whether a stack is certain to hold no old value of another one.
+    /// Whether a stack is certain to use no outdated value of another stack.
     pub fn is_current(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         Safeguard::SpareCurrentConsumers.is_on()
-            && !waits(planned)
+            && !lacks_values(planned)
             && self.keeps_imports(planned)
             && stack.holds_current_values(planned)
     }
 
-    /// Takes a [follower](crate::run::stack::references::followers) out of the run, so that its values stay as they are.
+    /// Takes a [follower](crate::run::stack::references::followers) that needs no deploy out of the run. Its values
+    /// then stay as they are.
     pub fn leave_out(&mut self, key: &RecordKey) {
         self.stacks.retain(|other| other != key);
     }
 
-    /// Whether what a plan knows is still true when the stacks before it are deployed.
-    fn holds(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
+    /// Whether the inputs of a plan will still be the same after the earlier stacks are deployed.
+    fn inputs_stay_valid(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         let lookups = &stack.stack.lookups;
-        // Any stack may write a parameter of SSM.
-        let may_read_news = lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
-        !may_read_news && self.keeps_imports(planned)
+        // Any earlier stack may write an SSM parameter.
+        let may_read_changed_values =
+            lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
+        !may_read_changed_values && self.keeps_imports(planned)
     }
 
-    /// Whether the values that a plan reads from other stacks will be the same when the turn of its stack
-    /// comes.
+    /// Whether the values that a plan reads from other stacks will be the same when its stack is deployed.
     fn keeps_imports(&self, planned: &Planned) -> bool {
         let imports = &planned.plan.imports;
         let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name.as_str()));
         let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, read.output.as_str()));
-        let stays = |(producer, name): (&RecordKey, &str)| {
+        let is_value_certain = |(producer, name): (&RecordKey, &str)| {
             !self.stacks.contains(&lock_of(producer))
                 || self.values.get(producer).is_some_and(|names| names.contains(name))
         };
-        exports.chain(outputs).all(stays)
+        exports.chain(outputs).all(is_value_certain)
     }
 }
 
-/// Returns the exports that may have passed on an import which the stack gives up. Even with the same value, they then name other
-/// resources, which their importers have to note.
+/// Returns the exports that may pass on an import that the stack stops using. Even with the same value, such an
+/// export then comes from other resources, and its importers have to record that.
 fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
     if !stack.has_left_over_imports() {
         return BTreeSet::new();
@@ -82,7 +87,7 @@ fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
 }
 
 /// Whether a plan lacks values that other stacks have yet to publish.
-fn waits(planned: &Planned) -> bool {
+fn lacks_values(planned: &Planned) -> bool {
     let imports = &planned.plan.imports;
     !imports.later_exports.is_empty() || !imports.later_outputs.is_empty()
 }

@@ -1,4 +1,6 @@
-//! Makes the plan of a destroy.
+//! Makes the plan of a destroy from the state records of its stacks. No template is needed.
+//!
+//! The result is a [`RunPlan`] like that of a deploy, so the same checks and views apply to it.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,7 @@ pub struct FoundStack {
     pub key: RecordKey,
     pub records: FoundRecords,
     pub paths: Paths,
-    /// The resources for which another run has calls without an outcome.
+    /// The resources for which another run has sent an AWS call whose outcome is not recorded.
     pub open_calls: Vec<ResourceAddress>,
 }
 

@@ -1,4 +1,7 @@
-//! A plan may show that it should have been made from other inputs. Then it is made again, until it shows nothing new.
+//! Decides whether a run has to be planned again, because its plan shows that it was made from wrong inputs.
+//!
+//! For example, the plan may show that one stack writes an SSM parameter that a later stack has looked up with its
+//! old value. The `resolve` function repeats the planning with this feedback until a plan shows nothing new.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +15,8 @@ use crate::template::Lookups;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanFeedback {
     parameters: WrittenParameters,
-    /// The followers that cannot follow although resources were to move in them, each with its warning. They are left out, so that
-    /// their resources stay where they are.
+    /// The followers (stacks that are redeployed only to get new values) that take part in a move but cannot be
+    /// deployed, each with its warning. The next plan leaves them out, so that their resources do not move.
     stranded: BTreeMap<RecordKey, Option<String>>,
 }
 
@@ -29,7 +32,8 @@ impl PlanFeedback {
         self.stranded.contains_key(key)
     }
 
-    /// Completes a plan that was made with this feedback, and learns from it. Returns whether it has to be made again.
+    /// Learns from a plan that was made with this feedback, and adds the omitted followers to the plan. Returns
+    /// whether the run has to be planned again.
     pub fn learn(&mut self, plan: &mut RunPlan<'_>) -> bool {
         let before = self.clone();
         let stranded = plan.left_alone.iter().filter(|(key, _)| plan.moves.involve(key));

@@ -1,4 +1,9 @@
-//! A leftover that stays keeps the values that it has imported. So their producers keep the resources behind these values, and deploy.
+//! Keeps the resources that a *leftover* of another stack still uses. A leftover is a resource that an earlier run
+//! failed to delete.
+//!
+//! If the run does not delete a leftover, the leftover keeps the values that it has imported: it *holds* the
+//! resources behind them. Planning marks these resources in their own stacks, which can then be deployed, but do not
+//! delete them. Resources are identified across stacks by their *fingerprints*.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +22,15 @@ pub fn mark_held_by_leftovers(stacks: &mut [UnplannedStack]) {
     }
 
     for stack in stacks {
-        let own = fingerprints(&stack.record);
-        stack.held_by_leftovers = own.filter(|fingerprint| held.contains(fingerprint)).collect();
+        let stack_fingerprints = fingerprints(&stack.record);
+        stack.held_by_leftovers =
+            stack_fingerprints.filter(|fingerprint| held.contains(fingerprint)).collect();
     }
 }
 
-/// Returns the fingerprints of the resources of other stacks that the staying leftovers of a stack hold.
+/// Returns the fingerprints of the resources of other stacks that the remaining leftovers of `stack` hold.
 fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
-    // A stack that leaves tries each delete once more, and gives up what still refuses.
+    // A stack that is removed keeps no leftovers: it tries each delete once more, and abandons what still fails.
     if stack.reason().leaves() {
         return Vec::new();
     }

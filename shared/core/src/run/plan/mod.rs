@@ -1,13 +1,15 @@
-//! The plan of a whole run: its stacks, their steps, the edges between them, and all that speaks against it.
+//! The plan of a whole run: its stacks, their steps, the dependencies between the stacks, and the reasons to refuse
+//! it.
 //!
-//! Each stack is planned in [`super::stack`], and the steps of the run only act on the verdict. Start with [`RunPlanner`], which makes the
-//! plan of a deploy; [`RunPlan::for_destroy`] makes that of a destroy.
+//! Start with [`RunPlanner`], which combines the plans of single stacks from [`super::stack`] into the plan of a
+//! deploy. [`RunPlan::for_destroy`] makes the plan of a destroy.
 //!
-//! [`judge()`] returns the verdict, from the files in `checks/`. A dry run, a deploy, an adoption, a rollback, an expiry and a destroy
-//! differ only in what they do with it. `RunPlan::required_reads` says what `resolve` has to read for it of other stacks, CloudFormation
-//! and alarms. The verdict also has a [`Bound`] for each stack: the most that it may do when it is planned again in its turn.
+//! [`judge()`] runs the checks in `checks/`, and returns the verdict. `RunPlan::required_reads` says what `resolve`
+//! has to read for that from other stacks, CloudFormation and CloudWatch. All kinds of run use the same verdict. It
+//! also has a [`Bound`] for each stack: the most that the stack may do when it is planned again just before its
+//! deploy.
 //!
-//! Everything that people and the review function see is made from [`RunPlan::views`].
+//! Everything that users and the administrator's review function see is made from [`RunPlan::views`].
 
 mod certainty;
 mod checks;
@@ -56,25 +58,27 @@ use crate::run::stack::{Planned, UnplannedStack};
 use crate::stack_plan::Plan;
 use crate::state::Record;
 
-/// The plans of all stacks of a run, each as if those before it were carried out.
+/// The plans of all stacks of a run. Each assumes that the plans before it were carried out.
 pub struct RunPlan<'c> {
     pub config: &'c RunConfig,
     pub guards: Guards,
-    /// The stacks in the order of their turns.
+    /// The stacks in the order in which they are deployed or destroyed.
     pub stacks: Vec<StackPlan>,
-    /// The edges that the stacks have on record, those that their templates have, and their order in the run.
+    /// The dependencies between stacks: from the records, from the templates, and from the order of the run.
     pub edges: Edges,
     pub moves: Moves,
     /// The exports that stacks of the run give up, so that others of the run may use the names (requirement E29).
     pub dropped: DroppedExports,
-    /// The followers that are not deployed, each with a warning if it keeps an old value. They count as stacks outside of the run.
+    /// The followers (stacks that are in the run only to get new values) that are not deployed after all, each with a
+    /// warning if it keeps an old value. They are treated as stacks outside of the run.
     pub left_alone: BTreeMap<RecordKey, Option<String>>,
     keys: BTreeSet<RecordKey>,
 }
 
-/// The part that one stack has in a run.
+/// The plan of one stack in a run.
 pub struct StackPlan {
-    /// The construct paths of its resources, if people read the plan or name resources.
+    /// The construct paths of the stack's resources. They are loaded only if the plan is shown, or the input names
+    /// resources.
     pub paths: Paths,
     /// What the plan was made from, if it is saved or compared with a saved one.
     pub basis: Option<Basis>,
@@ -120,6 +124,7 @@ impl<'c> RunPlan<'c> {
             left_alone: BTreeMap::new(),
             keys,
         };
+
         plan.mark_empty_successors(former_producers);
         plan.refuse_uncertain_replacements();
         plan
@@ -188,7 +193,7 @@ impl StackPlan {
         }
     }
 
-    /// Returns the edges from the stack to others, before and after the run.
+    /// Returns the dependencies of the stack on other stacks, both before and after the run.
     fn edges(&self) -> BTreeSet<Edge> {
         let mut edges = BTreeSet::new();
         for (path, record) in self.records() {
@@ -197,10 +202,12 @@ impl StackPlan {
                 &Reads::from_record(record).unwrap_or_default(),
             ));
         }
+
         for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {
             edges.extend(Edge::from_reads(self.key(), &part.reads));
         }
-        // The values that are not known yet are not among those reads.
+
+        // The reads above lack the outputs whose values are not known yet.
         let later =
             self.plan().imports.later_outputs.values().map(lock_of).filter(|source| source != self.key());
         edges.extend(later.map(|producer| Edge {

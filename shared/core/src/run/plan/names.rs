@@ -1,4 +1,8 @@
-//! The names by which an input calls resources, and the resources that it wants recreated or deleted.
+//! Resolves the resource names in the input of a run, such as those of `--recreate` and `--allow-data-loss`.
+//!
+//! A user may write a logical id (`Table1234`), a qualified id (`Data.Table1234`) or a construct path (`Data/Table`).
+//! Before the stacks are planned, the functions here find the resources that are meant, and mark them in their
+//! stacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,25 +39,35 @@ impl Names<'_> {
     }
 }
 
-/// Returns some names with `Stack.LogicalId` in the place of each that means one resource on record. `paths` has an element for each stack.
+/// Returns `names`, with each name that matches exactly one recorded resource replaced by `Stack.LogicalId`. `paths`
+/// has an element for each stack.
 pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
     let qualify = |name: &String| {
-        let mut found = Vec::new();
+        let mut matches: Vec<String> = Vec::new();
         for (stack, paths) in stacks.iter().zip(paths) {
-            let known = Names { key: stack.key(), paths };
-            found.extend(
-                stack.record.addresses().filter(|id| known.is_called(id, name)).map(|id| known.qualified(id)),
+            let stack_names = Names { key: stack.key(), paths };
+            matches.extend(
+                stack
+                    .record
+                    .addresses()
+                    .filter(|id| stack_names.is_called(id, name))
+                    .map(|id| stack_names.qualified(id)),
             );
         }
-        <[String; 1]>::try_from(found).map_or_else(|_| name.clone(), |[only]| only)
+
+        match matches.as_slice() {
+            [only] => only.clone(),
+            _ => name.clone(),
+        }
     };
     names.iter().map(qualify).collect()
 }
 
-/// Tells the stacks which of their leftovers the input allows to delete. `paths` has an element for each stack.
+/// Marks the leftovers (resources that an earlier run failed to delete) whose delete the input allows. `paths` has an
+/// element for each stack.
 pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) {
     for name in allowed {
-        let mut found = BTreeSet::new();
+        let mut matches = BTreeSet::new();
         for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
             let names = Names { key: stack.key(), paths };
             let record = &stack.record;
@@ -67,11 +81,11 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
 
             let addresses = record.addresses().chain(record.pending_resources().map(|(address, _)| address));
             let called = addresses.filter(|address| names.is_called(address, name));
-            found.extend(called.map(|address| (position, address.clone())));
+            matches.extend(called.map(|address| (position, address.clone())));
         }
 
-        // A logical id that several stacks have, as those of two stages do, allows nothing by itself.
-        if let Ok([(position, address)]) = <[_; 1]>::try_from(Vec::from_iter(found)) {
+        // A name allows nothing if it matches several resources, as a logical id does in the stacks of two stages.
+        if let Ok([(position, address)]) = <[_; 1]>::try_from(Vec::from_iter(matches)) {
             stacks[position].allowed_leftovers.push(address);
         }
     }
@@ -86,14 +100,16 @@ struct Candidate<'s> {
     state: &'s ResourceState,
 }
 
-/// Tells the stacks which of their resources to replace. `paths` has an element for each stack.
+/// Marks the resources that `--recreate` names. `paths` has an element for each stack.
 ///
 /// # Errors
-/// Returns `InvalidInput` for a name that no deployed resource has, or several, or one that cannot be replaced.
+/// Returns `InvalidInput` for a name that matches no deployed resource or several, or a resource that cannot be
+/// replaced.
 pub fn mark_recreated(wanted: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) -> Result<()> {
     if wanted.is_empty() {
         return Ok(());
     }
+
     let mut candidates = Vec::new();
     for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
         let names = Names { key: stack.key(), paths };
@@ -102,12 +118,14 @@ pub fn mark_recreated(wanted: &[String], stacks: &mut [UnplannedStack], paths: &
             candidates.push(Candidate { stack: position, names, id, state });
         }
     }
+
     let mut found = Vec::new();
     for name in wanted {
         let candidate = find(name, &candidates)?;
         check_replaceable(name, candidate.state.type_name())?;
         found.push((candidate.stack, candidate.id.to_owned()));
     }
+
     for (position, id) in found {
         stacks[position].recreate.push(id);
     }
@@ -138,7 +156,8 @@ fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
         return Err(refusal(name, "the new resource would need the same name as the existing one")
             .hint("give the resource another `Name` in the app, which replaces it"));
     }
-    // The old one would be deleted last, and take along what the new one stands for.
+    // Both resources could be the same physical one. The delete of the old resource would then remove the new one
+    // too.
     if facts(type_name).identity.is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
         let why = format!("a new {type_name} may be the same physical resource as the old one");
         return Err(refusal(name, &why).hint("remove it from the app, deploy, and add it again"));

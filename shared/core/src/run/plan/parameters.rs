@@ -1,5 +1,7 @@
-//! A stack may write or delete an SSM parameter that a later one of the run looks up. The plan of the later one has to show what
-//! follows from that, or nobody could approve it.
+//! Handles an SSM parameter that one stack of a run writes or deletes, and that a later stack looks up.
+//!
+//! The later stack has to be planned with the new value, or the plan that users approve would not show the changes
+//! that follow from it. A delete of such a parameter is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,8 @@ use crate::resource_types::facts;
 use crate::stack_plan::{Operation, Phase, Step};
 use crate::template::{Lookup, LookupResult, Lookups};
 
-/// For each stack, the values that its lookups will have when its turn comes. `None` stands for one that only the deploy will tell.
+/// For each stack, the values that its lookups will have when it is deployed. `None` means that the value is not
+/// known before the deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct WrittenParameters(BTreeMap<RecordKey, BTreeMap<Lookup, Option<LookupResult>>>);
 
@@ -21,7 +24,7 @@ impl WrittenParameters {
         let mut written = Self::default();
         for writer in &plan.stacks {
             let values: BTreeMap<_, _> =
-                writer.plan().applies.iter().filter_map(|step| value_of(writer, step)).collect();
+                writer.plan().applies.iter().filter_map(|step| written_value(writer, step)).collect();
             let names: Vec<&str> = values.keys().copied().collect();
             for (reader, name, lookup) in plan.later_lookups(writer, &names) {
                 written.0.entry(reader.clone()).or_default().insert(lookup, values[name].clone());
@@ -30,7 +33,7 @@ impl WrittenParameters {
         written
     }
 
-    /// Gives the lookups of a stack these values in the place of those that the account has now.
+    /// Overrides the current values in the lookups of a stack with the values that the run will write.
     pub fn apply(&self, key: &RecordKey, lookups: &Lookups) {
         for (lookup, value) in self.0.get(key).into_iter().flatten() {
             match value {
@@ -51,6 +54,7 @@ impl RunPlan<'_> {
             let names = stack.plan().applies.iter().filter_map(desired_name);
             kept.extend(names.map(|name| (&stack.key().region, name)));
         }
+
         let mut errors = Vec::new();
         for stack in &self.stacks {
             let key = stack.key();
@@ -67,16 +71,18 @@ impl RunPlan<'_> {
         errors
     }
 
-    /// Returns the lookups of these parameters by the stacks that come after one, each with its stack and the parameter's name.
+    /// Returns the lookups of the parameters `names` by the stacks that depend on `earlier`, each with its stack and
+    /// the parameter's name.
     fn later_lookups<'n>(
         &self,
         earlier: &StackPlan,
         names: &[&'n str],
     ) -> Vec<(&RecordKey, &'n str, Lookup)> {
-        let mut found = Vec::new();
+        let mut matches = Vec::new();
         if names.is_empty() {
-            return found;
+            return matches;
         }
+
         let readers = self.deployments().map(|deployment| &deployment.stack);
         for reader in readers.filter(|reader| reader.key().region == earlier.key().region) {
             for name in names {
@@ -84,16 +90,17 @@ impl RunPlan<'_> {
                     Lookup::Parameter((*name).to_owned()),
                     Lookup::Token(format!("{{{{resolve:ssm:{name}}}}}")),
                 ];
-                let made = lookups.into_iter().filter(|lookup| reader.stack.lookups.has(lookup));
-                found.extend(made.map(|lookup| (reader.key(), *name, lookup)));
+                let used = lookups.into_iter().filter(|lookup| reader.stack.lookups.has(lookup));
+                matches.extend(used.map(|lookup| (reader.key(), *name, lookup)));
             }
         }
-        if !found.is_empty() {
+
+        if !matches.is_empty() {
             let order: Edges = self.config.order().into_iter().collect();
             let later = order.dependents([earlier.key()]);
-            found.retain(|(reader, ..)| later.contains(*reader));
+            matches.retain(|(reader, ..)| later.contains(*reader));
         }
-        found
+        matches
     }
 }
 
@@ -112,7 +119,7 @@ fn deleted_name(step: &Step) -> Option<&str> {
 }
 
 /// Returns the name of the parameter that a step creates or changes, with its new value if that is certain.
-fn value_of<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<LookupResult>)> {
+fn written_value<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<LookupResult>)> {
     let name = desired_name(step)?;
     let before = if step.operation == Operation::Replace { None } else { step.before.as_ref() };
     if before.is_some_and(|before| before.properties()["Value"] == step.desired["Value"]) {

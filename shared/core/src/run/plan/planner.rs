@@ -1,5 +1,8 @@
-//! Makes the plan of a deploy from those of its stacks. `resolve` looks up what each stack reads, and adds
-//! the stacks in the order of the run.
+//! Builds the plan of a deploy from the plans of its stacks.
+//!
+//! The `resolve` function plans the stacks in deploy order, and passes each to [`RunPlanner::add`], so that later
+//! stacks can use the planned outputs of earlier ones. The planner also drops the *followers* that need no deploy:
+//! stacks that are in the run only because they use values of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +22,11 @@ use crate::run::moves::{Move, Moves};
 use crate::run::plan::Certainty;
 use crate::run::stack::{Planned, UnplannedStack};
 
-/// A plan of a deploy that has some of its stacks so far.
+/// Collects the plans of the stacks of a deploy.
 pub struct RunPlanner<'c> {
     config: &'c RunConfig,
     moves: Moves,
-    /// What the stacks will publish, as far as they are planned.
+    /// The outputs and exports that the stacks added so far will have.
     pub planned_stacks: PlannedStacks,
     /// The exports that stacks of the run take away.
     pub dropped: DroppedExports,
@@ -31,7 +34,7 @@ pub struct RunPlanner<'c> {
     pub former_producers: FormerProducers,
     retired: DroppedExports,
     certainty: Certainty,
-    /// Whether an export or a resource goes that other stacks may have.
+    /// Whether the run removes an export or a resource that other stacks may use.
     takes_away: bool,
     planned: Vec<Result<Deployment>>,
     left_alone: BTreeMap<RecordKey, Option<String>>,
@@ -60,21 +63,22 @@ impl<'c> RunPlanner<'c> {
         }
     }
 
-    /// Adds to what a stack has looked up which of these exports the run retires.
+    /// Notes in the imports of a stack which exports of its region the run retires.
     pub fn note_retired(&self, key: &RecordKey, imported: &mut Imported) {
-        let here = self.retired.iter().filter(|(owner, _)| owner.region == key.region);
-        imported.retired.extend(here.map(|(_, name)| name.clone()));
+        let in_region = self.retired.iter().filter(|(owner, _)| owner.region == key.region);
+        imported.retired.extend(in_region.map(|(_, name)| name.clone()));
     }
 
-    /// Adds the next stack with its plan, or with the reason for which it has none.
+    /// Adds the next stack with its plan, or with the error from planning it.
     pub fn add(&mut self, stack: UnplannedStack, planned: Result<Planned>) {
         let key = stack.key().clone();
         // An import that a failed deploy has left on record would block the producer. Deploying the follower
         // clears it.
-        let has_to_let_go = self.takes_away && stack.has_left_over_imports();
+        let has_to_drop_imports = self.takes_away && stack.has_left_over_imports();
         let is_follower = stack.reason() == StackReason::Follower;
         let may_stay_out =
-            is_follower && !has_to_let_go && !self.moves.involve(&key) && stack.recreate.is_empty();
+            is_follower && !has_to_drop_imports && !self.moves.involve(&key) && stack.recreate.is_empty();
+
         match &planned {
             Ok(planned) if may_stay_out && self.certainty.is_current(&stack, planned) => {
                 self.leave_alone(key, None);
@@ -93,6 +97,7 @@ impl<'c> RunPlanner<'c> {
             Ok(planned) => {
                 self.takes_away |= !planned.deleted.is_empty();
                 self.certainty.add(&stack, planned, !planned.plan.has_steps());
+
                 for (path, part) in &planned.parts {
                     self.planned_stacks.plan(&path.record_key(&key), &part.listing);
                 }
@@ -103,7 +108,7 @@ impl<'c> RunPlanner<'c> {
         self.planned.push(planned.map(|planned| Deployment { stack, planned }));
     }
 
-    /// Returns the stacks outside of the run from which its stacks stop to read a value.
+    /// Returns the stacks outside of the run whose values a stack of the run stops using.
     pub fn keys_of_former_producers(&self) -> BTreeSet<RecordKey> {
         let deployments = self.planned.iter().flatten();
         let mut keys: BTreeSet<RecordKey> =
@@ -119,10 +124,11 @@ impl<'c> RunPlanner<'c> {
         self.left_alone.insert(key, warning);
     }
 
-    /// Returns the plan. `digests` are those of the records before any move, if the plan is saved or compared with a saved one.
+    /// Returns the plan of the run. `digests` has the digests of the records before any move, if the plan is saved or
+    /// compared with a saved one.
     ///
     /// # Errors
-    /// Combines what is wrong with any of the stacks.
+    /// Returns the planning errors of all stacks, combined.
     pub fn finish(
         self,
         mut paths: BTreeMap<RecordKey, Paths>,
@@ -147,8 +153,8 @@ impl<'c> RunPlanner<'c> {
         let mut guards = config.deploy()?.guards.clone();
         if config.deploy()?.watches_followers() {
             let followers = stacks.iter().filter(|stack| stack.reason() == StackReason::Follower);
-            let theirs = followers.filter_map(|stack| stack.record().deploy()?.rollback_triggers);
-            guards.triggers = RollbackTriggers::together(theirs.chain(guards.triggers));
+            let follower_triggers = followers.filter_map(|stack| stack.record().deploy()?.rollback_triggers);
+            guards.triggers = RollbackTriggers::together(follower_triggers.chain(guards.triggers));
         }
 
         let plan = RunPlan::new(config, guards, stacks, moves, &former_producers);
@@ -157,7 +163,8 @@ impl<'c> RunPlanner<'c> {
 }
 
 impl<'c> RunPlan<'c> {
-    /// Returns the plan of a run with a single stack that has not been prepared. It has neither moves nor guards.
+    /// Returns the plan of a run with a single stack that has skipped the step `prepare`. It has neither moves nor
+    /// guards.
     pub fn for_single_stack(config: &'c RunConfig, deployment: Deployment) -> Self {
         let dropped = deployment.planned.dropped();
         let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
@@ -175,7 +182,7 @@ impl<'c> RunPlan<'c> {
     }
 }
 
-/// Adds to an error that a move may be what was meant.
+/// Adds a hint to an error if `--moves auto` would move a resource, which may be what the user wanted.
 fn with_offer(error: Error, offered: Option<&Move>) -> Error {
     let Some(Move { from, to, .. }) = offered else { return error };
     let otherwise = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();

@@ -1,4 +1,8 @@
-//! What the verdict of a run tells one of its stacks. It is part of `prepared.json`.
+//! The decisions about one stack that follow from the plan of the whole run.
+//!
+//! The step `prepare` stores them in `prepared.json`. Each stack is planned again on its own just before it is
+//! deployed, and then takes from here what it cannot see alone, such as the exports that other stacks of the run
+//! still need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +18,7 @@ use crate::timestamp::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedStack {
-    /// The exports that stay until the clean-up, because other stacks of the run import them on record.
+    /// The removed exports that stay until the clean-up, because other stacks of the run still import them.
     pub held: Vec<ExportName>,
     /// The exports that need not stay for their importers, because another stack of the run has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -26,13 +30,13 @@ pub struct PreparedStack {
     /// The physical ids of the resources that were found by their names, and are imported.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
-    /// The ids of the leftovers whose deletes the input allows.
+    /// The leftovers (resources that an earlier run failed to delete) whose delete the input allows.
     #[serde(default, rename = "allowedLeftovers", skip_serializing_if = "Vec::is_empty")]
     pub allowed_leftovers: Vec<ResourceAddress>,
-    /// The fingerprints of the resources that stay, because leftovers of other stacks hold them.
+    /// The fingerprints of the resources that are not deleted, because leftovers of other stacks use their values.
     #[serde(default, rename = "heldByLeftovers", skip_serializing_if = "BTreeSet::is_empty")]
     pub held_by_leftovers: BTreeSet<String>,
-    /// The exports that are retired, each with the stacks that import it.
+    /// The exports that have left the template but stay for their importers, each with these stacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retire: BTreeMap<ExportName, Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,25 +49,26 @@ pub struct PreparedStack {
     /// See [`crate::stack_plan::Coordination::awaits_dependents`].
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
-    /// The resources of later stacks that name what this one deletes.
+    /// The resources of later stacks that refer to resources which this stack deletes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<Users>,
     /// The expiry that the stack gets together with the resources that move into it.
     #[serde(default, rename = "inheritedExpiry", skip_serializing_if = "Option::is_none")]
     pub inherited_expiry: Option<Timestamp>,
-    /// What the stack may create before its turn.
+    /// What the stack may create while the stacks that it depends on are still deploying.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub early: Option<EarlyStart>,
     /// See [`crate::stack_plan::Coordination::offers`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
-    /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
+    /// Whether the stack is unchanged and skips all later steps. The other stacks treat it as outside of the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,
 }
 
 impl PreparedStack {
-    /// Keeps the plan that a stack has at its turn within what was judged.
+    /// Checks that the final plan of a stack does no more than the plan of the whole run, which has passed the
+    /// checks.
     ///
     /// # Errors
     /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_repeat`](crate::run::stack::UnplannedStack::check_repeat).

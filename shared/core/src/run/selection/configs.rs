@@ -1,4 +1,8 @@
-//! Says what the run has to do with each of its stacks.
+//! Builds the [`StackConfig`] of each selected stack, for the run's document `run.json`.
+//!
+//! The settings come from three sources: the cloud assembly, the input of the run, and, for a stack that does not
+//! come from the uploaded app, its [`Member`]. `read-assembly` calls [`StackSettings::configs`] once the stacks are
+//! selected.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +22,7 @@ use crate::timestamp::Timestamp;
 pub struct StackSettings<'s> {
     pub stacks: &'s RunStacks,
     pub input: &'s DeployInput,
-    /// The roles with which the installation lets stacks be deployed.
+    /// The IAM roles that the installation allows for deploying stacks.
     pub allowed_roles: &'s [String],
     /// The stacks that the run takes over from CloudFormation.
     pub adopted: &'s BTreeMap<RecordKey, AdoptedStack>,
@@ -26,7 +30,7 @@ pub struct StackSettings<'s> {
 }
 
 impl StackSettings<'_> {
-    /// Returns what the run's document says about each stack, and the templates to write with their keys in the runs bucket.
+    /// Returns the settings of each stack, and the templates to write, each with its key in the runs bucket.
     pub fn configs(&self, run: &Run) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
         let mut configs = Vec::new();
         let mut to_write = Vec::new();
@@ -51,14 +55,14 @@ impl StackSettings<'_> {
         let mut config = self.config_of_assembly(stack);
 
         match member {
-            Some(member) => take_member(member, &mut config),
+            Some(member) => apply_member(member, &mut config),
             None if config.adopted.is_some() => config.reason = StackReason::Adopted,
             None => config.app = self.owner(stack),
         }
 
-        // The input says nothing about the stacks that the run has added by itself.
+        // The input does not apply to the stacks that cdkd has added to the run by itself.
         if config.reason != StackReason::Follower && !config.reason.leaves() {
-            self.take_input(stack, member, &mut config);
+            self.apply_input(stack, member, &mut config);
         }
 
         // A stack that a rollback brings back gets its expiry and its alarms again, unless the input names others.
@@ -103,7 +107,8 @@ impl StackSettings<'_> {
         Some(AppMembership { name: self.input.app_name.clone()?, stage: stack.stage.clone() })
     }
 
-    /// Returns the topics of a stack. As in CloudFormation, it keeps those that it has unless the app or the input names any.
+    /// Returns the notification topics of a stack. As in CloudFormation, the stack keeps its topics unless the app or
+    /// the input names any.
     fn topics(&self, stack: &SelectedStack) -> Vec<String> {
         if stack.declares_topics || !stack.notification_arns.is_empty() {
             return stack.notification_arns.clone();
@@ -114,11 +119,11 @@ impl StackSettings<'_> {
 
     fn record(&self, stack: &SelectedStack) -> Option<&Record> {
         let key = stack.key();
-        let (_, record) = self.stacks.records.iter().find(|(known, _)| *known == key)?;
+        let (_, record) = self.stacks.records.iter().find(|(record_key, _)| *record_key == key)?;
         record.as_ref()
     }
 
-    /// Returns the record of a stack that exists, and that the run has only because another one needs it. Its owner stays.
+    /// Returns the record of a deployed stack that is in the run only as a dependency. Such a stack keeps its owner.
     fn deployed_dependency(&self, stack: &SelectedStack) -> Option<&Record> {
         if !stack.included_as_dependency {
             return None;
@@ -131,22 +136,22 @@ impl StackSettings<'_> {
     }
 
     /// Adds the resources to import, the alarms, the expiry and the parameters that the input gives to a stack.
-    fn take_input(&self, stack: &SelectedStack, member: Option<&Member>, config: &mut StackConfig) {
+    fn apply_input(&self, stack: &SelectedStack, member: Option<&Member>, config: &mut StackConfig) {
         let input = self.input;
 
         config.existing = input.existing.resources_for(stack.names());
-        // In a rollback, `rollback_resources` has those that the input names.
+        // In a rollback, the resources that the input names are already in `rollback_resources`.
         if let Some(rollback_resources) = &config.rollback_resources {
             config.existing.retain(|address, _| !rollback_resources.retained.contains_key(address));
         }
 
-        // The alarms of another app's stack are as much that app's as the stack is.
+        // Only the app that owns a stack may change its alarms.
         let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
         if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
             config.new_triggers.clone_from(&input.rollback_triggers);
         }
 
-        // A stack that only another one needs may be shared, so it gets no first date.
+        // A dependency may be shared with other apps, so it gets an expiry only if it has one already.
         let expires_already = self.record(stack).and_then(Record::expiry).is_some();
         if !stack.included_as_dependency || expires_already {
             config.expiry = input.expiry().map(|lifetime| self.expiry_request(lifetime));
@@ -164,8 +169,8 @@ impl StackSettings<'_> {
     }
 }
 
-/// Sets what is known about a stack that does not come from an uploaded app.
-fn take_member(member: &Member, config: &mut StackConfig) {
+/// Copies the settings of a stack that does not come from an uploaded app.
+fn apply_member(member: &Member, config: &mut StackConfig) {
     config.reason = member.reason;
     config.app.clone_from(&member.app);
     config.depends_on.clone_from(&member.depends_on);

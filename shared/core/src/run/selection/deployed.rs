@@ -1,4 +1,8 @@
-//! What the selection has to know about stacks that are deployed, and that the source of the run does not have.
+//! The facts about deployed stacks that are needed to decide which of them join a run.
+//!
+//! A stack may join although the app does not select it: it *leaves* (is pruned or renamed), or it *follows* (is
+//! redeployed to get new values). `read-assembly` reads these facts from the state bucket, and passes them to
+//! `select_stacks`. A *revision* is the stored templates and settings of a stack's last deploy.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +21,7 @@ use crate::stack_plan::Recorded;
 use crate::stack_plan::removal::leftovers::is_called;
 use crate::state::{Record, ResourceLocation};
 
-/// What was read of the state bucket. What the selection has not asked for is empty.
+/// What was read from the state bucket. A field that the selection has not asked for is empty.
 #[derive(Default)]
 pub struct DeployedStacks<'d> {
     /// What all stacks of all regions export and read.
@@ -33,16 +37,17 @@ pub struct DeployedStacks<'d> {
 pub struct DeployedRevision {
     pub stack: StackDescription,
     pub member: Member,
-    /// The names of the resources that were left out, or are given up.
+    /// The names of the resources that cdkd stops managing: those removed from the templates, and the abandoned
+    /// leftovers.
     pub forgotten: Vec<String>,
     /// A resource of the revision that a failed run has deleted.
     pub(super) deleted: Option<ResourceAddress>,
-    /// Where the resources are whose moves out of the stack are not finished.
+    /// The destinations of the unfinished moves out of the stack.
     pub(super) departed: Vec<ResourceLocation>,
 }
 
 impl DeployedRevision {
-    /// Describes a stack by its revision, without the resources to `forget`.
+    /// Describes a stack by its revision. The resources that `forget` names are removed from the templates.
     pub fn new(key: &RecordKey, record: &Record, mut revision: Revision, forget: &[String]) -> Result<Self> {
         let mut member = Member::repeating(key, record, &revision);
         member.given_up =
@@ -64,7 +69,8 @@ impl DeployedRevision {
     }
 }
 
-/// Whether a name means a resource that waits for its delete. A logical id that the revision has means the live resource instead.
+/// Whether a name refers to a *leftover*, a resource that waits for its delete. A logical id that the revision has
+/// refers to the live resource instead.
 fn is_leftover(name: &str, record: &Record, revision: &Revision) -> bool {
     if revision.templates.values().any(|template| has_resource(template, name)) {
         return false;

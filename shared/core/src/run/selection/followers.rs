@@ -1,4 +1,9 @@
-//! Adds the stacks that may have to [follow](crate::run::stack::references::followers) the exports and outputs of a run.
+//! Adds the [followers](crate::run::stack::references::followers) to a run: the deployed stacks that use its exports
+//! or outputs, directly or indirectly.
+//!
+//! If the input asks for it, they are redeployed from their stored *revisions* (templates and settings), so that they
+//! get the new values. `read-assembly` runs the [`FollowerSearch`] once to learn which revisions to read, and the
+//! selection runs it again to add the stacks.
 
 use std::collections::BTreeSet;
 
@@ -38,20 +43,22 @@ impl FollowerSearch {
         if new.is_empty() { None } else { Some(new) }
     }
 
-    /// Lets the search go on with the consumers of a stack. Only a stack that is deployed can pass new values on.
+    /// Includes the consumers of `key` in the next round. Call it only for a stack that joins the run, because no
+    /// other can pass new values on.
     pub fn go_on_behind(&mut self, key: RecordKey) {
         self.frontier.insert(key);
     }
 }
 
 impl DeployedRevision {
-    /// Says why the stack cannot be deployed again from its revision beside the selected stacks.
+    /// Returns why the stack cannot be redeployed from its revision together with the selected stacks, if there is a
+    /// reason.
     pub fn obstacle_to_following(&self, key: &RecordKey, selection: &Selection) -> Option<String> {
         if let Some(address) = &self.deleted {
             return Some(format!("a failed deploy deleted `{address}`"));
         }
 
-        // The revision would claim a resource that has moved, and its exports, a second time.
+        // The old template would claim the moved resource and its exports a second time.
         for to in &self.departed {
             let target = RecordKey::new(to.stack.clone(), key.region.clone());
             if selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(to.address()))
@@ -64,7 +71,8 @@ impl DeployedRevision {
 }
 
 impl RunStacks {
-    /// Adds the consumers of the run's stacks with their revisions. One that cannot follow stays outside of the run, with a notice.
+    /// Adds the consumers of the run's stacks with their revisions. A consumer that cannot be redeployed is left out,
+    /// with a notice.
     pub(super) fn add_followers(&mut self, account: &Account, deployed: &DeployedStacks<'_>) -> Result<()> {
         let mut search = FollowerSearch::new(&self.selection, &deployed.references);
         let mut followers = Vec::new();

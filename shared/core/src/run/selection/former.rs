@@ -1,4 +1,7 @@
-//! Adds the stacks that the app no longer has, and out of which resources move. See `docs/guides/moves.md`.
+//! Adds the *former stacks* to a run: deployed stacks that the app no longer has, and from which resources move.
+//!
+//! If `Old` is renamed to `New`, the assembly has only `New`, but the run also has to take the resources out of the
+//! record of `Old`. So `Old` joins the run with an empty template. See `docs/guides/moves.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +17,8 @@ use crate::run::moves::mapping::Mapping;
 use crate::state::Record;
 
 impl RunStacks {
-    /// Adds the former stacks that a mapping file names, or whose moves are not finished. Each comes after the stacks that get its
-    /// resources, so that nothing of it is deleted unless those are deployed.
+    /// Adds the former stacks that a mapping file names, or whose moves are not finished. Each comes after the stacks
+    /// that get its resources, so that nothing in it is deleted unless those stacks are deployed.
     pub(super) fn add_former(
         &mut self,
         input: &DeployInput,
@@ -30,11 +33,11 @@ impl RunStacks {
 
             for (key, targets) in moves.sources(&self.selection) {
                 let Some(record) = deployed.records.get(&key) else { continue };
-                if !moves.need(&key.stack, record, &self.selection) {
+                if !moves.needs_stack(&key.stack, record, &self.selection) {
                     continue;
                 }
 
-                let is_pruned = moves.let_prune(&key.stack, record, input);
+                let is_pruned = moves.may_prune(&key.stack, record, input);
                 let outcome = if is_pruned { "destroyed" } else { "removed" };
                 self.selection.notices.push(format!(
                     "stack `{}` is included in this deploy: the app no longer has it, and it is {outcome} once its \
@@ -106,21 +109,22 @@ impl<'m> MovesOfRegion<'m> {
         sources
     }
 
-    /// Whether the mapping takes resources out of a former stack, or one of its moves with a selected stack is not finished.
-    fn need(&self, former: &StackName, record: &Record, selection: &Selection) -> bool {
+    /// Whether the run needs a former stack: the mapping moves resources out of it, or it has an unfinished move with
+    /// a selected stack.
+    fn needs_stack(&self, former: &StackName, record: &Record, selection: &Selection) -> bool {
         if self.mapping.concerns(former, record) {
             return true;
         }
 
         // The records are in the order of the selection.
         let selected = selection.stacks.iter().filter(|stack| stack.region == *self.region);
-        selected
-            .zip(&self.stacks)
-            .any(|(stack, (_, own))| own.is_some_and(|own| is_needed(former, record, stack, own)))
+        selected.zip(&self.stacks).any(|(stack, (_, selected_record))| {
+            selected_record.is_some_and(|selected_record| is_needed(former, record, stack, selected_record))
+        })
     }
 
     /// Whether `--prune` deletes the resources that no move takes out of a former stack.
-    fn let_prune(&self, former: &StackName, record: &Record, input: &DeployInput) -> bool {
+    fn may_prune(&self, former: &StackName, record: &Record, input: &DeployInput) -> bool {
         let deploy = record.deploy().unwrap_or_default();
         if !input.prune || deploy.app.map(|app| app.name) != input.app_name {
             return false;
@@ -129,7 +133,8 @@ impl<'m> MovesOfRegion<'m> {
             return true;
         }
 
-        // A renamed stack has rules of its own for what is left, and a protected one may only be emptied.
+        // A stack that is renamed as a whole has its own rules for the remaining resources. A stack with termination
+        // protection may only be emptied by moves.
         self.mapping.only_takes_parts(former, &self.selected_names()) && !deploy.termination_protection
     }
 

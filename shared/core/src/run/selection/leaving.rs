@@ -1,5 +1,8 @@
-//! A stack that is pruned, renamed, emptied or rolled back to nothing joins a deploy with an empty template. Moves take what they can,
-//! and the rest is deleted in the order of a destroy.
+//! Adds the stacks that a deploy removes: those that are pruned, renamed or emptied, or that did not exist at the
+//! point to which a rollback returns.
+//!
+//! Such a *leaving* stack joins the deploy with an empty template. Some of its resources may move to other stacks,
+//! and the rest are deleted in the order of a destroy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +23,7 @@ use crate::state::Record;
 pub(super) struct LeavingStack {
     pub key: RecordKey,
     pub record: Record,
-    /// The stacks that have to be deployed before anything of it is deleted.
+    /// The stacks that have to be deployed before any resource of this stack is deleted.
     pub after: BTreeSet<RecordKey>,
 }
 
@@ -42,8 +45,8 @@ impl RunStacks {
             added.extend(without_resources(&record).into_selected(&key, account)?);
 
             let mut member = Member::new(reason, &key, &record);
-            // No other run may deploy a stack between this decision and its destroy. What the source of a move loses is decided
-            // later, under its lock.
+            // The expected revision makes the run fail if another run deploys the stack before it is destroyed. The
+            // source of a move needs none, because its losses are decided later, under its lock.
             if reason == StackReason::Leaving {
                 member.expected_revision = Some(named_revision(Some(&record)));
             }
@@ -94,7 +97,7 @@ impl RunStacks {
             }
             let Some(record) = deployed.records.get(&key) else { continue };
 
-            // The app names the stack itself, so a prune needs no name of an app on its record.
+            // The app still has the empty stack, so it may be pruned even if its record names no app.
             let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
             let after = self.stacks_of_app_in(&stack.stage);
             if after.is_empty() || !(is_pruned || input.moves.auto) {
@@ -120,8 +123,8 @@ impl RunStacks {
 
     /// Returns the stacks of a stage that the run deploys from the uploaded app.
     fn stacks_of_app_in(&self, stage: &str) -> BTreeSet<RecordKey> {
-        let of_stage = self.selection.stacks.iter().filter(|stack| stack.stage == stage);
-        of_stage.map(SelectedStack::key).filter(|key| !self.members.contains_key(key)).collect()
+        let in_stage = self.selection.stacks.iter().filter(|stack| stack.stage == stage);
+        in_stage.map(SelectedStack::key).filter(|key| !self.members.contains_key(key)).collect()
     }
 }
 

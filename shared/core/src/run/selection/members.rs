@@ -1,4 +1,8 @@
-//! What the run has to know of the stacks that do not come from an uploaded app.
+//! The settings of the stacks of a run that do not come from an uploaded app.
+//!
+//! Such a [`Member`] is either deployed from a stored *revision* (the templates and settings of an earlier deploy),
+//! as in a redeploy or a rollback, or it leaves the app and gets an empty template. The assembly says nothing about
+//! it, so its settings are collected here, and later copied into its `StackConfig`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,15 +24,17 @@ pub type Members = BTreeMap<RecordKey, Member>;
 #[derive(Clone)]
 pub struct Member {
     pub reason: StackReason,
-    /// The app in which it stays.
+    /// The app that owns the stack.
     pub app: Option<AppMembership>,
     pub depends_on: BTreeSet<RecordKey>,
     pub assets: AssetRedirections,
-    /// The names of the leftovers that it gives up.
+    /// The names of the leftovers (resources that an earlier run failed to delete) that the stack stops trying to
+    /// delete.
     pub given_up: Vec<String>,
     /// The digest of its revision, if the run repeats the one that is deployed.
     pub repeated_revision: Option<Digest>,
-    /// The revision that its record has named, if no other run may deploy it before this one.
+    /// The revision that the record named at the selection. If it is set, the run fails if another run has deployed
+    /// the stack since.
     pub expected_revision: Option<String>,
     /// In a rollback, the values of the parameters.
     pub restored_parameters: Option<Map<String, Value>>,
@@ -57,7 +63,7 @@ impl Member {
         }
     }
 
-    /// Creates a member that is deployed again as it is.
+    /// Creates a member that is redeployed from its current revision.
     pub(crate) fn repeating(key: &RecordKey, record: &Record, revision: &Revision) -> Self {
         Self {
             app: revision.app.clone(),

@@ -2,7 +2,8 @@
 //!
 //! Names and patterns are matched in [`crate::assembly`]. Start with [`select_stacks`].
 //!
-//! The source of a run is an upload, the stored revisions, or CloudFormation. More stacks can join those that come from there:
+//! The first stacks come from the *source* of the run: an uploaded app, the stored revisions (templates and settings of
+//! earlier deploys), or CloudFormation. More stacks can join them:
 //!
 //! | a stack joins because | see |
 //! |---|---|
@@ -10,7 +11,7 @@
 //! | it did not exist at the point to which a rollback leads | `leaving.rs` |
 //! | the app no longer has it, and the input asks to prune | `pruned.rs` |
 //! | its template has become empty | `leaving.rs` |
-//! | it uses values of the run, and the input asks that consumers follow | `followers.rs` |
+//! | it uses values of the run, and the input asks to redeploy such *followers* | `followers.rs` |
 //!
 //! `read-assembly` reads what [`SourceStacks`] asks for into [`DeployedStacks`], and then calls [`select_stacks`].
 
@@ -45,7 +46,8 @@ use crate::state::Record;
 /// The record of each stack of an uploaded app, in the order of the selection. A stack that was never deployed has none.
 pub type Records = Vec<(RecordKey, Option<Record>)>;
 
-/// For each new stack that gets the resources of a former one, the values that the parameters had there.
+/// For each new stack that gets the resources of a stack which has left the app, the parameter values of that old
+/// stack.
 pub type InheritedParameters = BTreeMap<RecordKey, Map<String, Value>>;
 
 /// The stacks that come from the source of a run.
@@ -81,7 +83,7 @@ pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) ->
     let SourceStacks { input, account, selection, members, records, emptied, rollback } = source;
     let mut stacks = RunStacks { selection, members, records, inherited: InheritedParameters::new() };
 
-    // A stack whose resources move must not be pruned, so these come first.
+    // The sources of moves are added first, because they must not be pruned.
     stacks.add_former(input, account, deployed)?;
 
     if let Some(rollback) = rollback {
@@ -92,7 +94,7 @@ pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) ->
     }
     stacks.add_emptied(&emptied, input, account, deployed)?;
 
-    // Consumers also follow the stacks that leave, so these come last.
+    // Followers are added last, because the consumers of leaving stacks follow too.
     if consumers_follow {
         stacks.add_followers(account, deployed)?;
     }
@@ -139,7 +141,7 @@ impl<'s> SourceStacks<'s> {
     fn app_to_prune(&self) -> Option<&'s str> {
         let input = self.input;
         let deploys_app = matches!(input.source, AssemblySource::Upload(_)) && !input.options.publish_only;
-        // A plan names such stacks, and `--moves auto` may recognize them under new names.
+        // A dry run lists such stacks, and `--moves auto` may recognize them under new names.
         let is_of_interest = input.prune || input.options.dry_run || input.moves.auto;
 
         if deploys_app && is_of_interest { input.app_name.as_deref() } else { None }

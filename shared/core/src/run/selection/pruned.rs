@@ -1,4 +1,8 @@
-//! Adds the stacks that a deploy [prunes](crate::run::selection::pruning), or recognizes under new names.
+//! Adds to a run the deployed stacks that have left the app, if `--prune` destroys them or `--moves auto` recognizes
+//! them under new names.
+//!
+//! [`pruning`](crate::run::selection::pruning) decides about each stack. This file applies the decisions to the
+//! selection.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +24,7 @@ pub(super) fn candidates(app: &str, selection: &Selection, references: &[Extract
 }
 
 impl RunStacks {
-    /// Adds a notice for each stack that has left the app, and adds those to the run that are pruned or renamed.
+    /// Adds a notice for each stack that has left the app, and adds the pruned and renamed stacks to the run.
     pub(super) fn add_pruned(
         &mut self,
         app: &str,

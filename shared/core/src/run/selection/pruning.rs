@@ -1,4 +1,8 @@
-//! Decides which stacks have left an app, and which of them a deploy destroys. `docs/guides/previews.md` has the details.
+//! Decides which deployed stacks have left an app, and which of them a deploy *prunes* (destroys).
+//!
+//! A stack has left if its record names the app, but the assembly no longer has the stack. With `--prune`, it is
+//! destroyed if the run deploys its CDK stage. Otherwise it gets a notice, or moves its resources if it looks
+//! renamed. `docs/guides/previews.md` has the details.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +19,7 @@ use crate::state::Record;
 /// The stacks that an app with a name has now, and those of them that a run deploys.
 pub(crate) struct Pruning<'p> {
     name: &'p str,
-    /// Whether the input asks for it. Otherwise a plan only names the stacks.
+    /// Whether the input has `--prune`. Otherwise the stacks only get a notice.
     is_asked_for: bool,
     app: &'p BTreeSet<RecordKey>,
     /// The stacks that the run deploys from the app, each with its stage.
@@ -24,7 +28,7 @@ pub(crate) struct Pruning<'p> {
     move_sources: &'p BTreeSet<RecordKey>,
     /// The stacks outside of the run that may be the new names of others, each with its stage.
     successors: Vec<(&'p RecordKey, &'p str)>,
-    /// Whether equal resources move.
+    /// Whether the input has `--moves auto`.
     has_auto_moves: bool,
     /// The stacks of the run that have no record yet.
     new: Vec<&'p SelectedStack>,
@@ -34,7 +38,7 @@ pub(crate) struct Pruning<'p> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Decision {
     pub notice: String,
-    /// If it joins the run, why, and the stacks that have to be deployed before.
+    /// If the stack joins the run: the reason, and the stacks that have to be deployed before it.
     pub joins: Option<(StackReason, BTreeSet<RecordKey>)>,
 }
 
@@ -75,9 +79,10 @@ impl<'p> Pruning<'p> {
         self.has_auto_moves = true;
     }
 
-    /// Returns the stacks that seem to have left. Their records have the last word.
+    /// Returns the stacks that seem to have left the app. [`Self::decide`] checks their full records.
     pub fn candidates<'r>(&self, records: &[Extract<'r>]) -> Vec<&'r RecordKey> {
-        // A stack without an environment goes to the region of the run. So a name that the app has counts in every region.
+        // A stack without an environment goes to the region of the run. So a stack is kept in every region if the app
+        // has its name.
         let present: BTreeSet<_> = self.app.iter().map(|key| &key.stack).collect();
         let of_app = records
             .iter()
@@ -86,8 +91,8 @@ impl<'p> Pruning<'p> {
         keys.filter(|key| !present.contains(&key.stack) && !self.move_sources.contains(*key)).collect()
     }
 
-    /// Returns a notice for each stack that is named like one of the run's stages, and that no app has. If it has left the app before
-    /// that got its name, nobody would learn why it is not pruned.
+    /// Returns a notice for each stack that belongs to no app, but whose name starts with a stage of the run. It may
+    /// have left the app before the app got a name, and the user would wonder why it is not pruned.
     pub fn notices_of_unowned(&self, records: &[Extract<'_>]) -> Vec<String> {
         if !self.is_asked_for {
             return Vec::new();
@@ -100,8 +105,8 @@ impl<'p> Pruning<'p> {
         for (key, record) in records {
             let is_unowned =
                 record.is_ok_and(|extract| extract.app.is_none()) && key.stack.root() == key.stack;
-            let is_in_app =
-                self.app.iter().any(|own| own.stack == key.stack) || self.move_sources.contains(*key);
+            let is_in_app = self.app.iter().any(|app_stack| app_stack.stack == key.stack)
+                || self.move_sources.contains(*key);
             if is_unowned
                 && !is_in_app
                 && prefixes.iter().any(|prefix| key.stack.as_str().starts_with(prefix))
@@ -115,16 +120,17 @@ impl<'p> Pruning<'p> {
         notices
     }
 
-    /// Decides about a candidate, unless it belongs to another app by now.
+    /// Decides what becomes of a candidate. Returns `None` if it belongs to another app by now.
     pub fn decide(&self, key: &RecordKey, record: &Record) -> Option<Decision> {
         let app = record.deploy()?.app.filter(|app| app.name == self.name)?;
-        let of_stage = self.deployed.iter().filter(|(_, stage)| *stage == app.stage);
-        let of_stage: BTreeSet<RecordKey> = of_stage.map(|(key, _)| key.clone()).collect();
-        let may_succeed =
+        let stacks_of_stage = self.deployed.iter().filter(|(_, stage)| *stage == app.stage);
+        let stacks_of_stage: BTreeSet<RecordKey> = stacks_of_stage.map(|(key, _)| key.clone()).collect();
+        let may_be_new_name =
             |(new, stage): &&(&RecordKey, &str)| *stage == app.stage && new.region == key.region;
-        let successor = self.successors.iter().find(may_succeed);
+        let successor = self.successors.iter().find(may_be_new_name);
+
         // A deploy prunes only its own stages: `deploy 'Dev/*' --prune` must not destroy a stack of `Prod`.
-        let is_destroyed = self.is_asked_for && !of_stage.is_empty() && successor.is_none();
+        let is_destroyed = self.is_asked_for && !stacks_of_stage.is_empty() && successor.is_none();
         let mut new = self.new.iter().filter(|new| new.stage == app.stage && new.region == key.region);
         let renamed = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);
         let mut reason = is_destroyed.then_some(StackReason::Leaving);
@@ -140,7 +146,7 @@ impl<'p> Pruning<'p> {
             format!(
                 "the stack is kept, because its resources may belong to the new stack {new}, which is not selected"
             )
-        } else if of_stage.is_empty() {
+        } else if stacks_of_stage.is_empty() {
             format!(
                 "the stack is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
                 NextCommand::destroy([key])
@@ -150,23 +156,24 @@ impl<'p> Pruning<'p> {
         } else {
             "the stack stays deployed; `--prune` destroys it".to_owned()
         };
+
         Some(Decision {
             notice: format!("the app `{}` no longer has {key}: {outcome}", self.name),
-            joins: reason.map(|reason| (reason, of_stage)),
+            joins: reason.map(|reason| (reason, stacks_of_stage)),
         })
     }
 }
 
-/// Whether a template seems to be that of a stack under a new name. The logical ids of CDK do not depend on that name, so it has one of
-/// the resources with data, or most of the others.
+/// Whether a template seems to be that of the recorded stack under a new name. CDK's logical ids do not depend on the
+/// name of the stack. So the template must have one of the recorded resources with data, or most of all resources.
 fn is_renamed(record: &Record, template: &[u8]) -> bool {
     let template: Value = serde_json::from_slice(template).unwrap_or_default();
-    let own: Vec<_> = record.resource_states().filter(|(id, _)| id.stack().is_empty()).collect();
-    let kept: Vec<_> = own
+    let recorded: Vec<_> = record.resource_states().filter(|(id, _)| id.stack().is_empty()).collect();
+    let kept: Vec<_> = recorded
         .iter()
         .filter(|(id, state)| template["Resources"][id.as_str()]["Type"] == state.type_name())
         .collect();
-    kept.iter().any(|(_, state)| holds_data(state.type_name())) || 2 * kept.len() > own.len()
+    kept.iter().any(|(_, state)| holds_data(state.type_name())) || 2 * kept.len() > recorded.len()
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! A stack of a run, with the values that the evaluation of its templates needs.
+//! Prepares the templates of one stack for evaluation. Each step of a run that evaluates a template starts here.
+//!
+//! [`StackInputs`] has the parsed templates and the settings. [`BoundStack`] adds the values of parameters and
+//! conditions. [`PlannedStack`] is a bound stack with its plan, for the steps that carry the plan out.
 
 use std::borrow::Cow;
 
@@ -76,6 +79,7 @@ impl StackInputs {
             previous.extend(self.config.parameters.inherited.clone());
             previous.extend(record.deploy().unwrap_or_default().parameters);
         }
+
         template::bind(
             &self.template,
             &ParameterSources {
@@ -150,10 +154,11 @@ impl BoundStack {
         StackTree::unread(root, stack_id)
     }
 
-    /// Returns all that the stack is deployed from. `proxy` is what its proxy stack is for.
+    /// Returns the *revision*: the templates and settings that the stack is deployed from. `proxy` has the settings
+    /// of its proxy stack, which provides its exports to CloudFormation.
     ///
     /// # Errors
-    /// Returns `InvalidTemplate` for a template that is no JSON object.
+    /// Returns `InvalidTemplate` for a template that is not a JSON object.
     pub fn revision(&self, proxy: ProxySettings) -> Result<Revision> {
         let template =
             |(path, body): (&StackPath, &[u8])| Ok((path.to_owned(), parse_document(body)?.into()));
@@ -179,7 +184,7 @@ pub struct PlannedStack {
 }
 
 impl PlannedStack {
-    /// Gives the stack the values with which its plan was made. `of` is its account and its `AWS::StackId`.
+    /// Binds the stack to the parameters and lookups with which its plan was made. `stack_id` is the `AWS::StackId`.
     ///
     /// # Errors
     /// Returns the errors of [`BoundStack::new`].

@@ -1,7 +1,9 @@
-//! One stack of a run: what it is deployed from, and its plan with the effects on its imports and exports.
+//! One stack of a run: the templates and state records that its plan is made from, and the plan with its effects on
+//! imports and exports.
 //!
-//! Single resources are planned in [`crate::stack_plan`], and all stacks together in [`super::plan`]. Start with
-//! [`UnplannedStack::plan`].
+//! The `resolve` function builds an [`UnplannedStack`], and calls [`UnplannedStack::plan`]; start there. Single
+//! resources are planned in [`crate::stack_plan`], and all stacks together in [`super::plan`]. A stack and its nested
+//! stacks form a *tree*, in which each has a path, and the root has the empty path.
 
 mod first_deploy;
 mod inputs;
@@ -50,22 +52,24 @@ pub struct FoundRecords {
     pub nested: BTreeMap<StackPath, Record>,
 }
 
-/// What a plan needs of the revision that is deployed. It is empty if no revision belongs to the record.
+/// The templates and settings of the last deploy (its *revision*), as far as a plan needs them. It is empty if the
+/// record has no revision.
 #[derive(Clone, Debug, Default)]
 pub struct DeployedTemplates {
     /// The templates by their paths, without those that this version of cdkd cannot parse.
     pub templates: BTreeMap<StackPath, Template>,
     pub proxy: Option<ProxySettings>,
-    /// The topics that are notified. They are not known of what an earlier version of cdkd has kept.
+    /// The notification topics. They are unknown if an earlier version of cdkd has deployed the stack.
     pub notification_arns: Option<Vec<String>>,
-    /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
+    /// The paths of the templates that this run does not change. The list is empty unless `is_stored` is true.
     pub same: Vec<StackPath>,
     /// Whether the revision is a document of its own, which a rollback could deploy again.
     pub is_stored: bool,
 }
 
 impl DeployedTemplates {
-    /// `is_stored` says whether the revision is a document of its own, and not what an earlier version of cdkd has kept.
+    /// `is_stored` is false for a revision that was reconstructed from the templates that an earlier version of cdkd
+    /// has kept.
     pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
         let key = &inputs.key;
         let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
@@ -105,13 +109,15 @@ pub struct UnplannedStack {
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The ids of the resources to replace although they have not changed.
     pub recreate: Vec<ResourceAddress>,
-    /// The ids of the leftovers whose deletes the input allows, although they [need a consent](stack_plan::removal::leftovers::needs_consent).
+    /// The leftovers (resources that an earlier run failed to delete) whose deletes [need
+    /// consent](stack_plan::removal::leftovers::needs_consent), and that the input allows.
     pub allowed_leftovers: Vec<ResourceAddress>,
-    /// The fingerprints of the resources that stay, because leftovers of other stacks hold them.
+    /// The fingerprints of the resources that are not deleted, because leftovers of other stacks use their values.
     pub held_by_leftovers: BTreeSet<String>,
-    /// Whether the run is only to forget resources.
+    /// Whether the run only removes resources from the record, and leaves them in AWS.
     pub only_forgets: bool,
-    /// The exports to retire, or to keep retired, each with the stacks that import it.
+    /// The exports that have left the template but stay for their importers (*retired* exports), each with these
+    /// stacks.
     pub retire: BTreeMap<ExportName, Vec<String>>,
     /// When the run has locked its stacks.
     pub begun_at: Timestamp,
@@ -119,7 +125,8 @@ pub struct UnplannedStack {
     pub has_failed_deploy: bool,
     /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
     pub open_calls: BTreeSet<ResourceAddress>,
-    /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
+    /// Whether `record` has the real values of attributes that the stored record masks, so that the apply has to save
+    /// them.
     pub has_healed_attributes: bool,
     /// Whether the stored record has a later expiry than `record`, because this run has extended it when it began.
     pub has_extended_expiry: bool,
@@ -175,8 +182,8 @@ impl UnplannedStack {
         &self.stack.inputs.key
     }
 
-    /// Lets the plan begin from a stack that is not on record. What this run has [created early](crate::run::early) then has a
-    /// step, so it is counted and rolled back like the rest.
+    /// Makes the plan treat the stack as new. The resources that this run has [created early](crate::run::early) then
+    /// get steps, and so are counted and rolled back like all others.
     pub fn plan_as_new(&mut self) {
         self.record = Record::new(self.key());
         self.nested.clear();
@@ -198,11 +205,13 @@ impl UnplannedStack {
             if let Some(state) = self.record.resource(path).filter(|state| state.type_name() == NESTED) {
                 return state.id().to_string();
             }
+
             if let Some(nested) =
                 self.adopted.as_ref().and_then(|adopted| adopted.resources.get(path.as_str()))
             {
                 return nested.to_string();
             }
+
             stack_plan::new_stack_id(
                 &path.record_key(self.key()),
                 &self.routing.account,
@@ -234,8 +243,8 @@ impl UnplannedStack {
         all
     }
 
-    /// Returns the paths of the nested stacks that the run will create. A nested stack does not count if a dead run has
-    /// emptied it and left its record behind.
+    /// Returns the paths of the nested stacks that the run will create. A nested stack is omitted if an interrupted
+    /// run has emptied it and left its record behind.
     pub fn new_nested(&self) -> impl Iterator<Item = &StackPath> {
         self.own_reads.keys().filter(|path| !path.is_root() && self.record.resource(path).is_none()).filter(
             |path| {
@@ -245,7 +254,7 @@ impl UnplannedStack {
         )
     }
 
-    /// Returns the records by their paths. That of the root has the resource states of nested stacks.
+    /// Returns the records by their paths. The root record includes the resources of the nested stacks.
     pub(crate) fn records(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
         std::iter::once((StackPath::root(), &self.record)).chain(self.nested.iter())
     }
@@ -257,22 +266,25 @@ impl UnplannedStack {
 
     /// Returns the construct paths of the resources by their ids, as the templates of the last deploy have them.
     pub fn deployed_paths(&self) -> BTreeMap<ResourceAddress, String> {
-        let of_template = |(path, template): (&StackPath, &Template)| {
-            let resources = template.resources.iter();
-            let paths =
-                resources.filter_map(|(own, resource)| Some((path.join(own), path_in(&resource.metadata)?)));
-            paths.map(|(id, path)| (id, shortened(path).to_owned())).collect::<Vec<_>>()
-        };
-        self.deployed.templates.iter().flat_map(of_template).collect()
+        let mut paths = BTreeMap::new();
+        for (stack_path, template) in &self.deployed.templates {
+            for (logical_id, resource) in &template.resources {
+                if let Some(construct_path) = path_in(&resource.metadata) {
+                    paths.insert(stack_path.join(logical_id), shortened(construct_path).to_owned());
+                }
+            }
+        }
+        paths
     }
 
     /// Returns the record at a path, if there is one.
-    fn own(&self, path: &StackPath) -> Option<&Record> {
+    fn record_at(&self, path: &StackPath) -> Option<&Record> {
         if path.is_root() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
     }
 
+    /// Returns the record at a path as the plan compares with it: see [`before`]. Retired exports are left out.
     pub(crate) fn before(&self, path: &StackPath) -> Option<Record> {
-        self.own(path).map(|own| without(before(own), self.retire.keys()))
+        self.record_at(path).map(|record| without(before(record), self.retire.keys()))
     }
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
@@ -288,6 +300,7 @@ impl UnplannedStack {
             let names = unknown_values::export_names(&tree, path, &self.record, before.as_ref())?;
             all.push(ExportNames { key: path.record_key(self.key()), before, names });
         }
+
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
             all.push(ExportNames {
                 key: path.record_key(self.key()),
@@ -298,29 +311,33 @@ impl UnplannedStack {
         Ok(all)
     }
 
-    /// Whether the stack needs no handshake with others. Then its imports are already on record, none of its
-    /// exports changes, and no step can use an imported value.
+    /// Whether the stack can skip the *handshake*, in which it records its imports and exports and checks them
+    /// against other stacks. That is so if its imports are already recorded, no export changes, and no step can use
+    /// an imported value.
     pub fn is_idle(&self, planned: &Planned) -> bool {
-        let known = |path: &StackPath, part: &StackChanges| {
-            let recorded =
-                self.own(path).and_then(|own| imports::Reads::from_record(own).ok()).unwrap_or_default();
+        let has_recorded_reads = |path: &StackPath, part: &StackChanges| {
+            let recorded = self
+                .record_at(path)
+                .and_then(|record| imports::Reads::from_record(record).ok())
+                .unwrap_or_default();
             part.reads.imports.is_subset(&recorded.imports)
                 && part.reads.output_reads.is_subset(&recorded.output_reads)
                 && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)
                 && part.reads.depends_on.is_subset(&recorded.depends_on)
         };
-        let quiet = |part: &StackChanges| {
+
+        let keeps_exports = |part: &StackChanges| {
             let difference = &part.difference;
             difference.claims.is_empty() && difference.lost().is_empty() && difference.changed.is_empty()
         };
-        planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
+        planned.parts.iter().all(|(path, part)| has_recorded_reads(path, part) && keeps_exports(part))
             && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
             && planned.deleted.is_empty()
     }
 }
 
-/// Returns the record without the withdrawals of a run that died. These exports still count as exported, and
-/// the new plan decides about them.
+/// Returns the record with the exports restored that an interrupted run had begun to remove. The new plan decides
+/// about them again.
 pub fn before(record: &Record) -> Record {
     let mut before = record.clone();
     export_state::republish(&mut before);

@@ -1,4 +1,7 @@
-//! The effects of a plan on what a stack and its nested stacks import and export.
+//! The result of planning one stack: the steps for its resources, and their effects on imports and exports.
+//!
+//! The checks of a run use these effects to protect other stacks. A stack and its nested stacks form a *tree*, and
+//! each of them has its own [`StackChanges`].
 
 use std::collections::BTreeSet;
 
@@ -20,7 +23,7 @@ pub struct Planned {
     pub(crate) plan: Plan,
     /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
     pub parts: IndexMap<StackPath, StackChanges>,
-    /// The resources that the plan deletes, and that other stacks may hold.
+    /// The resources that the plan deletes, and whose values other stacks may use.
     pub deleted: DeletedResources,
 }
 
@@ -31,14 +34,15 @@ pub struct StackChanges {
     pub difference: Difference,
     /// What the stack reads from others, as its record will list it.
     pub reads: imports::Reads,
-    /// The outputs and exports whose values no step can change or take away.
+    /// The outputs and exports whose values no step can change or remove.
     pub certain: BTreeSet<String>,
 }
 
 impl StackChanges {
-    /// Compares the exports on record with the `listing` of those that the stack will publish. `before` is
-    /// the record as the function [`before`](super::before) returns it, `references` are the resources to which the listing
-    /// refers, and `doomed` are those that the plan replaces or deletes.
+    /// Compares the recorded exports with `listing`, the outputs that the stack will have.
+    ///
+    /// `before` is the record as the function [`before`](super::before) returns it. `references` are the resources to
+    /// which the outputs refer, and `doomed` are the resources that the plan replaces or deletes.
     pub fn new(
         before: &Record,
         listing: OutputEntries,
@@ -50,12 +54,14 @@ impl StackChanges {
         Self { listing, difference, reads, certain: BTreeSet::new() }
     }
 
-    /// `certain` are the outputs and exports that no step can change.
+    /// Stores the outputs and exports whose values are `certain`, except those that the plan removes, changes or puts
+    /// at risk.
     pub(super) fn set_certain(&mut self, certain: BTreeSet<String>, plan: &Plan) {
         self.certain = certain;
         let lost = self.difference.lost();
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
-        // An export that comes from another stack may have the same value, and name other resources.
+        // An added export may have moved here from another stack: its value is the same, but it may refer to other
+        // resources.
         let others = self.difference.changed.iter().chain(&self.difference.added);
         for name in lost.iter().map(|lost| &lost.name).chain(others).chain(at_risk) {
             self.certain.remove(name);
@@ -89,16 +95,19 @@ impl Planned {
         all
     }
 
-    /// Returns the exports that stacks of the tree give up, so that others of it may use the names
+    /// Returns the exports that stacks of the tree give up, so that other stacks of the tree may use the names
     /// (requirement E29).
     pub fn dropped(&self) -> DroppedExports {
-        let of = |(path, part): (&StackPath, &StackChanges)| {
+        let mut dropped = DroppedExports::new();
+        for (path, part) in &self.parts {
             let key = path.record_key(&self.plan.key);
-            let withdrawn = part.difference.withdrawn.iter();
-            let gone = withdrawn.filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
-            gone.map(|gone| (key.clone(), gone.name.clone())).collect::<Vec<_>>()
-        };
-        self.parts.iter().flat_map(of).collect()
+            for export in &part.difference.withdrawn {
+                if matches!(export.why, Why::NotExported | Why::Moves) {
+                    dropped.insert((key.clone(), export.name.clone()));
+                }
+            }
+        }
+        dropped
     }
 
     /// Whether the stack has an export on record, and goes on exporting it.

@@ -1,4 +1,8 @@
-//! Plans a stack: first its resources, and then what their changes mean for its outputs and exports.
+//! Plans one stack with its nested stacks: first the steps for the resources, and then what these mean for the
+//! outputs and exports.
+//!
+//! The `resolve` function calls [`UnplannedStack::plan`] once it has looked up the values that the stack imports. A
+//! *retired* export is one that has left the template, but stays for the stacks that still import it.
 
 use std::collections::BTreeSet;
 
@@ -89,7 +93,8 @@ impl UnplannedStack {
 
         Exposure::from_records(self.records().map(|(_, record)| record))
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
-        // Only a scan can tell that nobody needs an earlier value any more.
+        // The record remembers earlier values of exports. They stay until a scan of the consumers shows that no stack
+        // uses them.
         let remembered = self.records().flat_map(|(_, record)| record.superseded());
         plan.untraced =
             remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
@@ -124,15 +129,15 @@ impl UnplannedStack {
     ) -> Result<IndexMap<StackPath, StackChanges>> {
         let retired = self.record.retired_exports();
         let resources = stack_plan::PlannedResources::new(&self.record, plan);
-        let known = ValueSources { resources: &resources, imports: &resources.with_imports(imported) };
+        let sources = ValueSources { resources: &resources, imports: &resources.with_imports(imported) };
 
         let mut parts = IndexMap::new();
         for (path, stack) in tree.stacks() {
-            let mut listing = exports::listing(&tree.outputs(path, known)?);
+            let mut listing = exports::listing(&tree.outputs(path, sources)?);
             let mut certain = find_changing_outputs(&mut listing, |likelihood| {
-                resources.with_unknown_up_to(likelihood, || tree.outputs(path, known))
+                resources.with_unknown_up_to(likelihood, || tree.outputs(path, sources))
             });
-            // A retired export that returns may have the same value, and name other resources.
+            // A retired export that returns to the template may have the same value, but refer to other resources.
             certain.retain(|name| !retired.contains_key(name.as_str()));
 
             let references_in = |template: &Template| {
@@ -146,7 +151,7 @@ impl UnplannedStack {
             let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
             for step in &mut plan.applies {
                 let mut exports = DeletedResources::exports_at_risk(step, &before, &references);
-                // Those that the template no longer has are withdrawn in any case.
+                // The exports that the template no longer has are removed in any case, so they are not at risk.
                 exports.retain(|name| listing.export_names().any(|kept| kept == name));
                 step.exports.extend(exports);
             }
@@ -178,11 +183,11 @@ impl UnplannedStack {
         plan: &Plan,
         parts: &IndexMap<StackPath, StackChanges>,
     ) -> bool {
-        // Only an apply confirms macros.
+        // The results of macros are confirmed only in an apply, so outdated ones need one.
         let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
             && Expansion::any_is_outdated(tree);
-        let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.own(path) {
-            Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),
+        let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.record_at(path) {
+            Some(record) => part.listing.differs(&without(record.clone(), self.retire.keys())),
             None => part.listing.differs(&self.empty_record(path)),
         };
 
@@ -198,7 +203,8 @@ impl UnplannedStack {
         Record::new(&path.record_key(self.key()))
     }
 
-    /// Adds to the refusal of a replacement that a stack which was never deployed can simply begin anew.
+    /// Adds a hint to the refusal of a replacement: a stack that was never deployed successfully can simply be
+    /// destroyed.
     fn suggest_destroy_of_new_stack(&self, error: Error) -> Error {
         if error.code() != Code::CustomNamedResourceReplacement || !self.record.is_new() {
             return error;
@@ -212,7 +218,8 @@ impl UnplannedStack {
     }
 }
 
-/// Finds the exports that one stack of a tree gives up and another one takes. They are not held until the clean-up.
+/// Marks the exports that move between the root stack and nested stacks. Such an export is not kept until the
+/// clean-up.
 fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     let exported: BTreeSet<ExportName> =
         parts.values().flat_map(|part| part.listing.export_names()).cloned().collect();
@@ -224,8 +231,10 @@ fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     }
 }
 
-/// Notes in a listing which values may change, and returns the keys of those that cannot. If the outputs cannot be evaluated
-/// without some values, all of them count as depending on these.
+/// Notes in a listing which outputs may change, and returns the keys of those that cannot.
+///
+/// `evaluate` computes the outputs while it treats the values with some likelihood of change as unknown. If that
+/// fails, all outputs are assumed to depend on these values.
 fn find_changing_outputs(
     listing: &mut OutputEntries,
     evaluate: impl Fn(ChangeLikelihood) -> Result<IndexMap<String, template::OutputValue>>,

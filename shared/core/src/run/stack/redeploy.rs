@@ -1,5 +1,10 @@
-//! A run can repeat the [revision](crate::revision) of a stack: for a redeploy, to revert drift, or because the stack
-//! [follows](super::references::followers). These checks keep it from rolling back a later deploy.
+//! The checks for a run that deploys the stored [revision](crate::revision) of a stack again, instead of the app's
+//! templates.
+//!
+//! That happens in a redeploy, to revert drift, to stop managing a resource, or because the stack
+//! [follows](super::references::followers) new values of other stacks. The user expects little to change then, so
+//! these checks refuse a plan that would undo a later deploy or change anything unrelated. A *leftover* is a resource
+//! that an earlier run failed to delete.
 
 use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
@@ -47,7 +52,7 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
-    /// Whether the run is only to revert accepted drift.
+    /// Whether the only purpose of the run is to revert drift that was accepted into the record.
     fn is_revert(&self) -> bool {
         let config = &self.stack.inputs.config;
         config.repeated_revision.is_some()
@@ -79,7 +84,8 @@ impl UnplannedStack {
             .hint("deploy the app instead; that shows this change first, and also reverts the drift"))
     }
 
-    /// Refuses to give up a leftover if the run would also put other values into use, such as a new one of an SSM parameter.
+    /// Refuses to abandon a leftover if the run would also change other resources, for example because an SSM
+    /// parameter has a new value.
     ///
     /// # Errors
     /// Returns `CannotRelease`.
@@ -109,7 +115,7 @@ impl UnplannedStack {
         if self.only_forgets {
             return plan.spare(SparedLeftovers::only_stuck(&plan.deletes));
         }
-        // A stack that leaves tries each delete once more, as a destroy does.
+        // A stack that is removed tries each delete once more, as a destroy does.
         if self.reason().leaves() {
             return;
         }
@@ -126,8 +132,9 @@ impl UnplannedStack {
         plan.spare(spared);
     }
 
-    /// Refuses a repeat that would remove what a later deploy has created before it failed, or what an SSM parameter has
-    /// switched off. The owners of the stack have to decide that. What the deploy of the revision was about to delete may go.
+    /// Refuses a redeploy that would remove a resource which a later, failed deploy has created, or which a changed
+    /// SSM parameter has switched off. The owners of the stack have to decide about those. The leftovers of the
+    /// revision's own deploy may be deleted.
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError` for a follower, and otherwise `RevisionMismatch`.
@@ -136,21 +143,26 @@ impl UnplannedStack {
         if config.repeated_revision.is_none() {
             return Ok(());
         }
+
         let tree = self.tree()?;
         let deploy = self.record.deploy().unwrap_or_default();
         let is_asked_for = |step: &Step| {
             let (path, logical_id) = step.address.parts();
-            let lists =
+            let lists_as_forgotten =
                 |template: &Template| forgotten(template).any(|forgotten| forgotten.as_str() == logical_id);
-            // If the revision lists the id already, an earlier run has forgotten it, and this is another resource.
-            let is_forgotten = tree.stack(&path).is_ok_and(|stack| lists(&stack.template))
-                && !self.deployed.templates.get(&path).is_some_and(lists);
+
+            // If the deployed revision already lists the id as forgotten, an earlier run has released that resource,
+            // and this is another one.
+            let is_forgotten = tree.stack(&path).is_ok_and(|stack| lists_as_forgotten(&stack.template))
+                && !self.deployed.templates.get(&path).is_some_and(lists_as_forgotten);
             // Other values of parameters may make conditions false.
             is_forgotten || !config.parameters.run.is_empty() || config.parameters.ignores_previous
         };
-        // The plan lacks the leftovers that stay, although it may delete what has waited for them.
+
+        // The stuck deletes are computed anew, because the plan omits the leftovers that stay, but may delete
+        // resources that waited for them.
         let stuck = stuck(&deletes_in(&tree, &self.record)?);
-        let is_unknown = |step: &&Step| {
+        let is_unexpected = |step: &&Step| {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
@@ -159,7 +171,8 @@ impl UnplannedStack {
                 && !stuck.contains(&step.id)
                 && !is_asked_for(step)
         };
-        let Some(step) = planned.plan.deletes.iter().find(is_unknown) else { return Ok(()) };
+
+        let Some(step) = planned.plan.deletes.iter().find(is_unexpected) else { return Ok(()) };
         let code = if config.reason == StackReason::Follower {
             Code::StackHasActiveImportsError
         } else {
@@ -170,6 +183,7 @@ impl UnplannedStack {
         } else {
             "This command has to deploy"
         };
+
         let why = if deploy.resources.contains_key(&step.id) {
             format!("a condition of that template has changed, so `{}` would be removed", step.id)
         } else {

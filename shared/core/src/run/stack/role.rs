@@ -1,7 +1,8 @@
-//! Decides with which role a step changes the resources of a stack (requirement U9).
+//! Decides which IAM role a step uses to change the resources of a stack (requirement U9).
 //!
-//! The role of a stack is that of its [revision](crate::revision). A deploy with another role only notes it as an attempt until it
-//! publishes, so that a later run can finish its calls.
+//! The role of a stack is that of its [revision](crate::revision), the settings of its last successful deploy. A
+//! deploy with another role records it only as an *attempt* until it succeeds. If that deploy is interrupted, a later
+//! run finishes its AWS calls with the attempted role.
 
 use crate::address::StackPath;
 use crate::name::RoleArn;
@@ -12,7 +13,7 @@ use crate::state::stack_records::StackRecords;
 use crate::state::tree::NESTED;
 use crate::state::{Attempt, Deploy, Record};
 
-/// Returns the role of a destroy. A stack without a revision has to be destroyed too, so the record has a copy of the role.
+/// Returns the role for a destroy. For a stack without a revision, it is the copy in the record.
 pub fn for_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleArn> {
     match revision {
         Some(revision) if Safeguard::KeepRoleUntilPublished.is_on() => revision.role,
@@ -20,8 +21,8 @@ pub fn for_destroy(record: &Record, revision: Option<Revision>) -> Option<RoleAr
     }
 }
 
-/// Returns the role with which a run finishes the work of an earlier one. `has_open_calls` says whether that one has calls without an
-/// outcome.
+/// Returns the role with which a run finishes the work of an earlier run. `has_open_calls` says whether that run has
+/// left AWS calls without a recorded outcome.
 pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
     let deploy = record.deploy()?;
     match deploy.attempt {
@@ -37,12 +38,15 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     if before.attempt.as_ref().map_or(&before.role, |attempt| &attempt.role).as_ref() == role {
         return false;
     }
+
     let is_stored = records.stored(&StackPath::ROOT).is_some();
     note_deploy(&mut records.record, is_stored, stack_id);
     let record = &mut records.record;
     let role = role.cloned();
     let deploy = record.deploy().unwrap_or_default();
-    // The first deploy has no role to keep, and a destroy needs its role for what it may leave behind.
+
+    // A first deploy records its role at once: there is no earlier role to keep, and a destroy needs a role to delete
+    // what a failure leaves behind.
     let is_new = !deploy.deployed
         && deploy.revision.is_none()
         && record

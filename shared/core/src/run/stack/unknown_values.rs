@@ -1,4 +1,7 @@
-//! Evaluates the outputs of a stack before any value is known, to learn their names.
+//! Finds the names of a stack's outputs and exports before the stack is planned.
+//!
+//! Planning a run has to know early which stack will export which name. So the outputs are evaluated with a
+//! placeholder for every resource and import, which yields their names but hardly any values.
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
@@ -14,8 +17,11 @@ pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &StackPath) -> 
     Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
 }
 
-/// Returns the names that the stack at a path will export. `before` is its own record, and `record` has the resources of the whole
-/// tree. A name that depends on a resource is taken to stay; the plan finds out whether that resource is replaced.
+/// Returns the names that the stack at `path` will export. `before` is the record of that stack, and `record` has the
+/// resources of the root and all nested stacks.
+///
+/// In a nested stack, a name that depends on a resource is assumed to stay. The plan finds out later whether that
+/// resource is replaced.
 pub(crate) fn export_names(
     tree: &StackTree<'_>,
     path: &StackPath,
@@ -23,7 +29,10 @@ pub(crate) fn export_names(
     before: Option<&Record>,
 ) -> Result<Vec<ExportName>> {
     let mut names: Vec<ExportName> = outputs_without_values(tree, path)?.export_names().cloned().collect();
-    let Some(before) = before.filter(|_| !path.is_root()) else { return Ok(names) };
+    if path.is_root() {
+        return Ok(names);
+    }
+    let Some(before) = before else { return Ok(names) };
 
     let deployed = ValueSources { resources: &Recorded(record), imports: &Unknown };
     for name in tree.known_export_names(path, deployed) {
@@ -34,7 +43,7 @@ pub(crate) fn export_names(
     Ok(names)
 }
 
-/// The values before anything is looked up: no resource and no other stack is known.
+/// A source of values in which every resource and every import is unknown.
 struct Unknown;
 
 fn unknown() -> Reason {

@@ -1,4 +1,7 @@
-//! Says before a deploy what the rollback after an alarm could not bring back, and which alarms the deploy takes away.
+//! The warnings for a deploy that has rollback triggers (CloudWatch alarms).
+//!
+//! They are shown with the plan, and name the changes that a rollback after an alarm could not undo, and the alarms
+//! that the deploy itself deletes.
 
 use crate::input::triggers::RollbackTriggers;
 use crate::next_command::NextCommand;
@@ -10,11 +13,16 @@ use crate::stack_plan::{Operation, Step};
 
 /// Returns the properties that a step sets for the first time, and that no update can remove again.
 fn irremovable(step: &Step) -> Vec<String> {
-    let before = if step.operation == Operation::Update { step.before.as_ref() } else { None };
-    let found = before.zip(schema::lookup(&step.type_name));
-    found
-        .map(|(before, schema)| update_route::irremovable(&schema, &step.desired, before.properties()))
-        .unwrap_or_default()
+    if step.operation != Operation::Update {
+        return Vec::new();
+    }
+
+    match (&step.before, schema::lookup(&step.type_name)) {
+        (Some(before), Some(schema)) => {
+            update_route::irremovable(&schema, &step.desired, before.properties())
+        }
+        _ => Vec::new(),
+    }
 }
 
 impl RunPlan<'_> {
@@ -26,7 +34,7 @@ impl RunPlan<'_> {
         self.guards.triggers.is_some() && self.stacks.iter().any(changes)
     }
 
-    /// Returns what the plan of a stack means for the alarms of the run.
+    /// Returns the warnings about alarms for the plan of one stack.
     pub(crate) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
         let Some(triggers) = &self.guards.triggers else { return Vec::new() };
         let mut warnings: Vec<String> =
@@ -64,6 +72,7 @@ impl StackPlan {
                      old resource can only be created again from scratch"
                 ));
             }
+
             let kept = irremovable(step);
             (!kept.is_empty()).then(|| {
                 format!(
@@ -72,6 +81,7 @@ impl StackPlan {
                 )
             })
         };
+
         let mut warnings: Vec<String> = self.plan().applies.iter().filter_map(warning).collect();
         if self.record().is_staged() {
             warnings.push(format!(

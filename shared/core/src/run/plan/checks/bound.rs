@@ -1,5 +1,8 @@
-//! A stack is planned again when its turn comes, with the values that earlier stacks have produced. These checks keep it within
-//! what the plan of the run has shown (requirement P34).
+//! Keeps each stack within the plan that was approved for the whole run (requirement P34).
+//!
+//! A stack is planned twice: with the whole run, and again just before it is deployed, when the earlier stacks have
+//! produced their values. The second plan may do more, for example replace a table. So the first plan leaves a
+//! [`Bound`] and the [`ReviewedPermissions`], and the second plan is refused if it exceeds them.
 
 use std::collections::BTreeMap;
 
@@ -22,41 +25,48 @@ use crate::template::LookupResults;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Bound {
-    /// Whether resources without data may be removed freely.
+    /// Whether only the loss of data is limited, so that resources without data may be removed freely.
     only_data: bool,
     /// The ids of the steps that may remove a resource.
     steps: Vec<ResourceAddress>,
     /// The ids of the steps that may lose data.
     losses: Vec<ResourceAddress>,
-    /// What else was approved, unless the stack may create and update freely.
+    /// The approved creates and updates. It is `None` if the stack may create and update freely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     changes: Option<ApprovedChanges>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ApprovedChanges {
-    /// The operations before the clean-up, by the ids of the resources.
+    /// The operation of each resource in the apply phase.
     operations: BTreeMap<ResourceAddress, Operation>,
-    /// The values with which they were planned.
+    /// The looked-up values, such as SSM parameters, with which the operations were planned.
     lookups: LookupResults,
 }
 
 impl Bound {
-    /// Returns the bound that follows from a plan which has passed the guards.
+    /// Returns the bound for a plan that has passed the guards of the run, or `None` if no guard limits the stack.
     pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
         if !binds_removals && !guards.guards_data(&plan.key) && !plan.steps().any(breaks_protection) {
             return None;
         }
-        let ids = |counts: fn(&Step) -> bool| {
-            plan.steps().filter(|step| counts(step)).map(|step| step.id.clone()).collect()
+
+        let ids_of_steps = |is_included: fn(&Step) -> bool| {
+            plan.steps().filter(|step| is_included(step)).map(|step| step.id.clone()).collect()
         };
         let changes = binds_every_step.then(|| ApprovedChanges {
             operations: plan.applies.iter().map(|step| (step.id.clone(), step.operation)).collect(),
             lookups: plan.lookups.clone(),
         });
-        Some(Self { only_data: !binds_removals, steps: ids(Step::removes), losses: ids(is_loss), changes })
+
+        Some(Self {
+            only_data: !binds_removals,
+            steps: ids_of_steps(Step::removes),
+            losses: ids_of_steps(is_loss),
+            changes,
+        })
     }
 
     /// Refuses a plan that exceeds the bound. If only AWS can tell whether an update needs a replacement that
@@ -68,6 +78,7 @@ impl Bound {
         for step in &mut plan.applies {
             step.refuses_replacement |= self.loses_more(step) && is_left_to_aws(step);
         }
+
         let excess = |step: &Step| Some(exceeded(plan, &step.address, self.excess(step)?));
         Error::all(plan.steps().filter_map(excess).collect())?;
         // The same operations can write other values than those that were approved.
@@ -86,7 +97,7 @@ impl Bound {
         is_loss(step) && !self.losses.contains(&step.id)
     }
 
-    /// Says what a step does that was not approved.
+    /// Describes what a step does beyond the bound, if anything.
     fn excess(&self, step: &Step) -> Option<&'static str> {
         if self.loses_more(step) || !self.only_data && step.removes() && !self.steps.contains(&step.id) {
             return Some(if step.phase == Phase::Apply {
@@ -95,9 +106,11 @@ impl Bound {
                 "is removed from the stack"
             });
         }
+
         if step.phase != Phase::Apply {
             return None;
         }
+
         let changes = self.changes.as_ref()?;
         match (changes.operations.get(&step.id), step.operation) {
             (Some(&approved), operation) if approved == operation => None,
@@ -105,9 +118,8 @@ impl Bound {
             (_, Operation::Adopt) => Some("is adopted"),
             (Some(Operation::Note), Operation::Update) => Some("changes"),
             // A check changes its resource only if another step does.
-            (approved, operation) => {
-                (approved.is_none() && operation != Operation::Check).then_some("changes")
-            }
+            (None, operation) if operation != Operation::Check => Some("changes"),
+            _ => None,
         }
     }
 }
@@ -116,8 +128,10 @@ fn is_loss(step: &Step) -> bool {
     loses_data(step) || breaks_protection(step)
 }
 
-/// The permissions that the plan of a stack may widen. The plan of a run treats what a stack imports as unknown if it may change. It cannot do
-/// so for SSM parameters, which any earlier stack or handler of the run may write.
+/// The IAM permissions that the approved plan of a stack widens.
+///
+/// The plan of a run treats an import as unknown if it may change. It cannot do that for SSM parameters, which any
+/// earlier stack or custom resource may write. So the permissions are compared again if a parameter has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReviewedPermissions {

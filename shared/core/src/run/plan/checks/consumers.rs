@@ -1,4 +1,8 @@
-//! Finds out what the stacks that import from a run forbid, and which exports have to stay for those in the run.
+//! Checks a plan against the *consumers* of its stacks: the stacks that import their exports.
+//!
+//! As in CloudFormation, an export in use cannot be removed. cdkd also refuses to delete a resource whose value a
+//! consumer still uses. Consumers in the same run do not refuse the plan: the export is *held*, that is kept until
+//! they are deployed and the clean-up runs. `judge` calls these checks.
 
 use std::collections::BTreeMap;
 
@@ -19,19 +23,20 @@ impl Deployment {
         lost.filter(Withdrawal::affects_all_importers).map(|export| export.name).collect()
     }
 
-    /// Whether an export goes to a nested stack, or comes from one.
+    /// Whether an export moves to or from a nested stack.
     pub(super) fn moves_export(&self) -> bool {
         self.planned.difference().withdrawn.iter().any(|export| export.why == Why::Moves)
     }
 
+    /// Whether the plan removes an export, or deletes a resource that other stacks may use.
     pub(super) fn takes_from_others(&self) -> bool {
         !self.lost_exports().is_empty() || !self.planned.deleted.is_empty()
     }
 }
 
 impl RunPlan<'_> {
-    /// Returns every reason for which other stacks forbid the plan of one, the most important first. Notes in `prepared` which of its
-    /// exports have to stay until other stacks of the run are deployed.
+    /// Returns every reason for which other stacks forbid the plan of a stack, the most important first. Notes in
+    /// `prepared` which of its exports are held.
     pub(super) fn check_consumers(
         &self,
         deployment: &Deployment,
@@ -43,10 +48,12 @@ impl RunPlan<'_> {
         for (path, part) in &deployment.planned.parts {
             errors.extend(self.check_names(&path.record_key(key), &part.difference.claims, external).err());
         }
+
         errors.extend(check_importers(key, external, |_| false).err());
         match self.held_exports(deployment, external) {
             Ok(held) => {
-                // An export that another stack has already is not held. Otherwise each clean-up could wait for the other.
+                // An export that another stack of the run already has is not held. Otherwise the two clean-ups could
+                // wait for each other.
                 let is_taken_over = |name: &ExportName| {
                     self.deployments().any(|Deployment { stack, planned }| {
                         stack.key() != key && stack.key().region == key.region && planned.keeps_export(name)
@@ -60,43 +67,52 @@ impl RunPlan<'_> {
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
-    fn check_names(&self, own: &RecordKey, names: &[ExportName], external: &ExternalState<'_>) -> Result<()> {
+    fn check_names(
+        &self,
+        exporter: &RecordKey,
+        names: &[ExportName],
+        external: &ExternalState<'_>,
+    ) -> Result<()> {
         if names.is_empty() {
             return Ok(());
         }
         let mut records = Vec::new();
-        for (key, record) in external.records.iter().filter(|(key, _)| key.region == own.region) {
+        for (key, record) in external.records.iter().filter(|(key, _)| key.region == exporter.region) {
             // A record that cannot be read may own one of the names, so it is an error.
             records.push((*key, record.map_err(Clone::clone)?));
         }
-        export_state::conflicts(own, names, &self.dropped, records)
+        export_state::conflicts(exporter, names, &self.dropped, records)
     }
 
-    /// Refuses a plan that takes a name or a resource away from other stacks. Those of the run get their turn first, unless they keep a
-    /// retired export. Returns the exports that have to stay for them until the clean-up.
+    /// Returns the exports to hold for consumers in the run.
+    ///
+    /// Fails if the plan takes an export or a resource from a consumer outside of the run, or from a *retired*
+    /// export: one that has left its template, and keeps its old value for its importers.
     fn held_exports(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Result<Vec<ExportName>> {
         if !deployment.takes_from_others() {
             return Ok(Vec::new());
         }
+
         let Deployment { stack, planned } = deployment;
         let key = stack.key();
         scan::check_locks(key, external.locks.iter().copied(), external.now)?;
-        let is_inside = |consumer: &Consumer| self.has(&consumer.key);
+        let is_in_this_run = |consumer: &Consumer| self.has(&consumer.key);
         let names = deployment.lost_exports();
         let mut exports = Vec::new();
         if !names.is_empty() {
             let difference = planned.difference();
             let found = scan::consumers(key, Some(&names), external.records.iter().copied())?;
-            exports = held(&difference, &found, is_inside);
-            scan::refuse(key, &found.without(is_inside), Intent::Withdraw(&difference.lost()))?;
+            exports = held(&difference, &found, is_in_this_run);
+            scan::refuse(key, &found.without(is_in_this_run), Intent::Withdraw(&difference.lost()))?;
         }
+
         if !planned.deleted.is_empty() {
             let mut found = dependents::find(key, &planned.deleted, external.records.iter().copied())?;
             // Stacks of this run get their new values before the clean-up deletes anything. Only a retired
             // export keeps its old value.
             found.take(|dependent| {
                 let keeps_it = dependent.how == How::Exports && self.retires(&dependent.consumer);
-                is_inside(&dependent.consumer) && !keeps_it
+                is_in_this_run(&dependent.consumer) && !keeps_it
             });
             found.refuse(key)?;
         }
@@ -111,52 +127,55 @@ impl RunPlan<'_> {
     }
 }
 
-/// Refuses the destroy of stacks from which others import, or whose resources they hold (requirement E34).
-/// `all` are the stacks that go together.
+/// Refuses to destroy stacks whose exports or resources other stacks still use (requirement E34). `all` lists all
+/// stacks of the destroy.
 ///
 /// # Errors
-/// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if that cannot be told.
+/// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if the consumers cannot be determined.
 pub fn check_destroy(
     producers: &[&StackIntent],
     all: &[RecordKey],
     external: &ExternalState<'_>,
 ) -> Result<()> {
     let Some(first) = producers.first() else { return Ok(()) };
-    let is_inside = |key: &RecordKey| all.contains(&lock_of(key));
-    // If a stack of the run is locked, the run will fail to lock it.
-    let locks = external.locks.iter().copied().filter(|(key, _)| !is_inside(key));
+    let is_in_this_run = |key: &RecordKey| all.contains(&lock_of(key));
+    // The locks of the run's own stacks need no check here: if one is locked, the run fails to lock it.
+    let locks = external.locks.iter().copied().filter(|(key, _)| !is_in_this_run(key));
     scan::check_locks(&first.key, locks, external.now)?;
     let mut scans = BTreeMap::new();
-    let mut held = Vec::new();
+    let mut errors = Vec::new();
     for StackIntent { key, deleted, .. } in producers {
         let found = scan::consumers(key, None, external.records.iter().copied())?;
-        scans.insert(key.clone(), found.without(|consumer| is_inside(&consumer.key)));
+        scans.insert(key.clone(), found.without(|consumer| is_in_this_run(&consumer.key)));
         if !deleted.is_empty() {
             let mut found = dependents::find(key, deleted, external.records.iter().copied())?;
-            found.take(|dependent| is_inside(&dependent.consumer.key));
-            held.extend(found.refuse(key).err());
+            found.take(|dependent| is_in_this_run(&dependent.consumer.key));
+            errors.extend(found.refuse(key).err());
         }
     }
     scan::refuse_destroy(&scans)?;
-    scan::together(held)
+    scan::together(errors)
 }
 
-/// Refuses what stacks of CloudFormation forbid, unless the same run destroys them. CloudFormation has the last word, when `provision` changes
-/// the proxy stack.
+/// Refuses to remove exports that CloudFormation stacks import, unless the same run destroys those stacks.
+/// CloudFormation checks this again when `provision` changes the proxy stack, which provides the exports there.
 pub(super) fn check_importers(
     key: &RecordKey,
     external: &ExternalState<'_>,
-    goes: impl Fn(&Consumer) -> bool,
+    is_destroyed: impl Fn(&Consumer) -> bool,
 ) -> Result<()> {
     let Some(importers) = external.importers.get(key) else { return Ok(()) };
-    proxy::refuse(key, &importers.clone()?.without(goes))
+    proxy::refuse(key, &importers.clone()?.without(is_destroyed))
 }
 
-/// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but
-/// other stacks of the run import them until they are deployed themselves. `found` are the consumers of what
-/// the stack takes away, and `inside` says whether this run deploys a consumer.
-pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) -> bool) -> Vec<ExportName> {
-    let within = found.exports_within(inside);
+/// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but other
+/// stacks of the run import them until they are deployed. `consumers` has the importers of the removed exports.
+pub fn held(
+    difference: &Difference,
+    consumers: &Scan,
+    is_in_run: impl Fn(&Consumer) -> bool,
+) -> Vec<ExportName> {
+    let imported_in_run = consumers.exports_within(is_in_run);
     let gone = difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
-    gone.filter(|gone| within.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
+    gone.filter(|gone| imported_in_run.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
 }

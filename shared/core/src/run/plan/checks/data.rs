@@ -1,4 +1,8 @@
-//! Decides which losses of data a run refuses (requirement P34).
+//! Refuses a plan that may lose data, such as the delete or replacement of a table (requirement P34).
+//!
+//! A loss is *guarded* if the input or a rule of the installation protects the data of its stack; a few kinds of loss
+//! always are. `judge` refuses each guarded loss that `--allow-data-loss` does not name. A *store* is a resource with
+//! data, and a *companion* is a custom resource that empties a store when it is deleted.
 
 use indexmap::IndexSet;
 
@@ -18,7 +22,14 @@ use crate::stack_plan::rollback::retained::way_back;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
 use crate::state::ResourceState;
 
-/// A step that may lose data which a guard protects.
+/// The stacks whose data is treated as guarded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    GuardedStacks,
+    AllStacks,
+}
+
+/// A step that may lose guarded data.
 struct Loss<'p> {
     stack: &'p StackPlan,
     step: &'p Step,
@@ -45,23 +56,27 @@ impl Loss<'_> {
                 "`{name}` changes its type from {old_type} to {type_name}, so it would be replaced by an empty one"
             );
         }
+
         if gives_up_store(step) {
             return format!(
                 "the deploy may create `{name}` empty, in place of a stateful resource in another stack. The data of that resource \
                  would not be copied"
             );
         }
+
         if let Some(retained) = &step.leaves_behind {
             return format!(
                 "the deploy would create `{name}` ({type_name}) empty, although an earlier deploy retained \
                  `{retained}` with its data"
             );
         }
+
         if let Some(property) = overwrites_secret(step) {
             return format!(
                 "the deploy would replace the whole value of `{name}` ({type_name}), because its {property} changes"
             );
         }
+
         if abandons_data(step) {
             let cause = if step.operation == Operation::Replace && !step.why.is_empty() {
                 format!("because of the change to {}, ", step.why.join(", "))
@@ -73,16 +88,19 @@ impl Loss<'_> {
                  with its data, unused"
             );
         }
+
         if !is_destroy && breaks_protection(step) {
             return format!(
                 "the deploy may delete `{name}` ({type_name}), which the stack policy protected in CloudFormation"
             );
         }
+
         if !loses_data(step) {
             return format!(
                 "the custom resource `{name}` may delete the contents of a resource that has moved"
             );
         }
+
         if let Some(companion) = companion(type_name) {
             return format!("the custom resource `{name}` may delete data of its {}", companion.target_type);
         }
@@ -96,7 +114,8 @@ impl RunPlan<'_> {
     /// Marks the updates for which only AWS knows whether they need a replacement. They are tried, and fail
     /// instead of losing data.
     pub(crate) fn refuse_uncertain_replacements(&mut self) {
-        let uncertain = self.forbidden_losses(false).into_iter().filter(|loss| is_left_to_aws(loss.step));
+        let uncertain =
+            self.forbidden_losses(Scope::GuardedStacks).into_iter().filter(|loss| is_left_to_aws(loss.step));
         let uncertain: Vec<_> =
             uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();
         for (key, id) in uncertain {
@@ -109,14 +128,14 @@ impl RunPlan<'_> {
 
     /// Returns an error for each resource whose data the plan may lose without being allowed to.
     pub(super) fn refused_losses(&self) -> Vec<Error> {
-        let losses = self.forbidden_losses(false);
+        let losses = self.forbidden_losses(Scope::GuardedStacks);
         if losses.is_empty() {
             return Vec::new();
         }
         // The hint lists every loss, because one `--allow-data-loss` makes the next run refuse all losses
         // that it does not name.
         let flags: IndexSet<String> = self
-            .forbidden_losses(true)
+            .forbidden_losses(Scope::AllStacks)
             .iter()
             .map(|loss| format!("--allow-data-loss {}", loss.name()))
             .collect();
@@ -124,14 +143,13 @@ impl RunPlan<'_> {
         losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
     }
 
-    /// Returns the guarded losses that the input does not allow. With `guards_all`, the data of every stack
-    /// counts as guarded.
-    fn forbidden_losses(&self, guards_all: bool) -> Vec<Loss<'_>> {
-        let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, guards_all));
+    /// Returns the losses in `scope` that the input does not allow.
+    fn forbidden_losses(&self, scope: Scope) -> Vec<Loss<'_>> {
+        let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, scope));
         let all: Vec<Loss<'_>> = guarded().collect();
         let is_allowed = |loss: &Loss<'_>| {
             let id = &loss.step.address;
-            // A logical id that several stacks have, as those of two stages do, allows nothing by itself.
+            // A bare logical id allows nothing if several stacks have it, as the stacks of two stages do.
             let is_unique =
                 || all.iter().all(|other| other.step.address != *id || other.stack.key() == loss.stack.key());
             let allows = |name: &String| loss.names().is_called(id, name) && (name != id || is_unique());
@@ -140,8 +158,8 @@ impl RunPlan<'_> {
         guarded().filter(|loss| !is_allowed(loss)).collect()
     }
 
-    fn guarded_losses<'p>(&self, stack: &'p StackPlan, guards_all: bool) -> Vec<Loss<'p>> {
-        let guards_data = guards_all || self.guards.guards_data(stack.key());
+    fn guarded_losses<'p>(&self, stack: &'p StackPlan, scope: Scope) -> Vec<Loss<'p>> {
+        let guards_data = scope == Scope::AllStacks || self.guards.guards_data(stack.key());
         // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
         // resources.
         let is_deploy = stack.deployment().is_some();
@@ -150,6 +168,7 @@ impl RunPlan<'_> {
         let is_rolled_back = |step: &Step, store: &ResourceState| {
             rollback_resources.is_some_and(|rollback_resources| !rollback_resources.has(&step.id, store))
         };
+
         let is_guarded = |step: &&Step| {
             guards_data && loses_data(step)
                 // CloudFormation refuses any change of a type, so nobody expects one to lose data.
@@ -157,7 +176,8 @@ impl RunPlan<'_> {
                 || is_deploy && (breaks_protection(step) || reverses_move(step, stack.record()))
         };
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
-        // What is decided about a resource also holds for the companion that empties it.
+
+        // A companion is not listed separately if the resource that it empties is listed.
         let is_covered = |step: &Step| {
             let mut targets = guarded.iter().filter_map(|other| other.before.as_ref());
             step.before.as_ref().is_some_and(|state| targets.any(|target| works_on(state, target)))
@@ -175,26 +195,31 @@ impl RunPlan<'_> {
             if kind_of(old.type_name()) != kind_of(&step.type_name) {
                 return Some("undo the change of type, or ".to_owned());
             }
+
             return Some(format!(
                 "to keep it, deploy the app with `--adopt {stack}:{id}={}`; otherwise ",
                 old.id(),
                 stack = key.stack
             ));
         }
+
         if let Some(retained) = &step.leaves_behind {
             return Some(format!("{}; otherwise ", way_back(key, step, retained)));
         }
+
         if overwrites_secret(step).is_some() {
             return Some(
                 "undo that change, and set the value in Secrets Manager instead; otherwise ".to_owned(),
             );
         }
+
         if gives_up_store(step) {
             return Some(
                 "to move the stateful resource, deploy both stacks with `--moves auto`, or list it in a mapping file (`--moves FILE`); otherwise "
                     .to_owned(),
             );
         }
+
         if step.operation == Operation::Replace && abandons_data(step) {
             return Some(format!(
                 "to keep using the current resource, undo that change. If you meant to return to the resource of an earlier \
@@ -202,9 +227,11 @@ impl RunPlan<'_> {
                 NextCommand::history([key])
             ));
         }
+
         if let Some(leftover) = step.before.as_ref().filter(|state| state.failed_delete().is_some()) {
             return Some(format!("leave it in AWS with {}, or ", release_command(key, leftover)));
         }
+
         if self.moves.offered.iter().any(|offer| offer.leaves(key) && offer.from.logical_id == *id) {
             return Some(
                 "if the resource was only renamed or moved, keep it with `--moves auto`; otherwise "

@@ -1,5 +1,8 @@
-//! A stack may have the name of another one's resource from an SSM parameter, or as a literal. No record lists that, but its
-//! properties show it.
+//! Protects the stacks that use a resource of another stack without importing it.
+//!
+//! A stack may get the name of the resource from an SSM parameter, or have it as a literal. No record lists such a
+//! reference, so these checks search the recorded properties for the names of the resources that a plan deletes. A
+//! user in the same run has to be updated before the delete, and a possible user outside of the run causes a warning.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +22,7 @@ use crate::stack_plan::Step;
 use crate::stack_plan::values::regional_exports;
 use crate::state::Record;
 
-/// The resources of a dependent stack that have to get other values before a clean-up.
+/// The resources of a dependent stack that have to be updated before another stack deletes what they refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Users {
     pub key: RecordKey,
@@ -30,13 +33,14 @@ fn names_any(properties: &Value, deleted: &DeletedResources) -> bool {
     json::strings(properties).any(|text| deleted.found_in(&text.into()).next().is_some())
 }
 
-/// Whether the resource of a step names one of those that go.
+/// Whether the resource of a step referred to one of the `deleted` resources before the run.
 pub(super) fn has_used(step: &Step, deleted: &DeletedResources) -> bool {
     step.before.as_ref().is_some_and(|state| names_any(state.properties(), deleted))
 }
 
 impl Users {
-    /// Refuses the clean-up of a producer while the `record` of the users still names what it would delete.
+    /// Refuses the clean-up of `producer` while `record`, the record of the dependent stack, still refers to a
+    /// resource that the clean-up would delete.
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
@@ -44,13 +48,15 @@ impl Users {
         let is_outdated = |address: &&ResourceAddress| {
             record.view(address).is_some_and(|state| names_any(state.properties(), deleted))
         };
-        // These have left the template that the stack has published, and only wait for its own clean-up.
+
+        // Leftovers are ignored: they have left the deployed template, and only wait for their own delete.
         let deploy = record.deploy().unwrap_or_default();
         let Some(address) =
             self.ids.iter().filter(|address| !deploy.has_left_over(address)).find(is_outdated)
         else {
             return Ok(());
         };
+
         let message = format!(
             "the old resources of {producer} were not deleted, because `{address}` of {} still refers to one of them",
             self.key
@@ -61,7 +67,8 @@ impl Users {
 }
 
 impl StackPlan {
-    /// Returns a retired export, with a resource that stays for it and names one of those that go.
+    /// Finds a resource that refers to a `deleted` one, and that is kept only for a retired export (an export that
+    /// has left the template, but still has importers). Returns the export and the resource.
     fn retired_user_of(&self, deleted: &DeletedResources) -> Option<(&ExportName, &ResourceAddress)> {
         let is_user = |address: &&ResourceAddress| {
             self.plan().steps().all(|step| step.id != **address)
@@ -70,7 +77,8 @@ impl StackPlan {
         self.plan().retired.iter().find_map(|(export, ids)| Some((export, ids.iter().find(is_user)?)))
     }
 
-    /// Whether the plan deletes what an SSM parameter of the stack has named, or what an earlier deploy may have kept for others.
+    /// Whether the plan deletes a resource whose name the stack has published in an SSM parameter, or a resource that
+    /// an earlier deploy may have kept for other stacks.
     pub(super) fn may_strand_dependents(&self) -> bool {
         let is_parameter = |step: &&Step| facts(&step.type_name).plan.parameter_name.is_some();
         let parameters = self.plan().steps().filter(is_parameter).filter_map(|step| step.before.as_ref());
@@ -82,7 +90,7 @@ impl StackPlan {
 }
 
 impl RunPlan<'_> {
-    /// Returns the resources in later stacks that the run updates or removes, so that they no longer name what a stack deletes.
+    /// Returns the resources of dependent stacks in the run that stop referring to what `stack` deletes.
     pub(crate) fn users(&self, stack: &StackPlan) -> Vec<Users> {
         if !stack.may_delete() {
             return Vec::new();
@@ -90,8 +98,9 @@ impl RunPlan<'_> {
         let deleted = stack.deleted();
         let dependents = self.edges.dependents([stack.key()]);
         let users_in = |other: &StackPlan| {
-            let lets_go = |step: &&Step| has_used(step, &deleted) && !names_any(&step.desired, &deleted);
-            let ids = other.plan().steps().filter(lets_go).map(|step| step.id.clone()).collect();
+            let drops_reference =
+                |step: &&Step| has_used(step, &deleted) && !names_any(&step.desired, &deleted);
+            let ids = other.plan().steps().filter(drops_reference).map(|step| step.id.clone()).collect();
             Users { key: other.key().clone(), ids }
         };
         let others =
@@ -99,7 +108,8 @@ impl RunPlan<'_> {
         others.map(users_in).filter(|users| !users.ids.is_empty()).collect()
     }
 
-    /// Refuses to delete what a resource names that another stack keeps for a retired export. No deploy gives that a new value.
+    /// Refuses to delete a resource to which another stack's retired export still refers through a kept resource. No
+    /// deploy updates a kept resource.
     pub(super) fn refusals_of_retired(&self) -> Vec<Error> {
         let mut refusals = Vec::new();
         for user in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
@@ -120,7 +130,8 @@ impl RunPlan<'_> {
         refusals
     }
 
-    /// Names the stacks outside of the run that depend on one which [may strand them](StackPlan::may_strand_dependents).
+    /// Returns a warning that names the dependent stacks outside of the run, if the plan [may break
+    /// them](StackPlan::may_strand_dependents).
     pub(super) fn warning_of_dependents(&self, stack: &StackPlan, edges: &Edges) -> Option<String> {
         let dependents = self.outside_dependents(stack.key(), edges, &[EdgeKind::Order]);
         (!dependents.is_empty() && stack.may_strand_dependents()).then(|| {

@@ -1,4 +1,7 @@
-//! What has to be known about the account to judge a plan. The core says what has to be read, and the function reads it.
+//! The facts about the AWS account that are needed to check the plan of a run.
+//!
+//! The core cannot call AWS. So [`RunPlan::required_reads`] lists what has to be read, such as the records of other
+//! stacks. The `resolve` function reads it, and passes the results to `judge` as [`ExternalState`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +25,13 @@ use crate::state::Record;
 use crate::state::lock::Lock;
 use crate::timestamp::Timestamp;
 
-/// When a plan is judged.
+/// When a plan is checked, relative to the *handshake*: the step in which a stack records the exports that it claims
+/// or removes, and then checks them against the other stacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
-    /// Other steps come between the verdict and the handshake with other stacks, or the run is a dry run.
+    /// Other steps come between this check and the handshake, or the run is a dry run.
     Ahead,
-    /// The handshake comes next. It looks at the names of new exports, and at the importers of destroyed stacks, by itself.
+    /// The handshake comes next. It checks new export names and the importers of destroyed stacks itself.
     BeforeHandshake,
 }
 
@@ -42,31 +46,32 @@ pub struct RequiredReads {
     pub locks: bool,
     /// For each stack, the exports whose importers in CloudFormation are needed.
     pub proxied: BTreeMap<RecordKey, Vec<ExportName>>,
-    /// The stacks outside of the run with which a move is not finished.
+    /// The stacks outside of the run that share an unfinished move with a stack of the run.
     pub partners: BTreeSet<RecordKey>,
-    /// The stacks outside of the run whose resources a shown value may name.
+    /// The stacks outside of the run whose resources may appear in the values that the plan shows.
     pub producers: BTreeSet<RecordKey>,
-    /// For each stack, resources that it deletes, and that a stack of CloudFormation with the same name must not have.
+    /// For each stack, some resources that it deletes. CloudFormation is asked whether it manages them too.
     pub doomed: BTreeMap<RecordKey, Vec<DoomedResource>>,
-    /// Whether it matters that AWS will probably refuse a resource.
+    /// Whether to predict which resources AWS will probably refuse.
     pub predictions: bool,
     pub updates: UpdateReads,
-    /// The stacks that CloudFormation must have imported, because they are handed over to it.
+    /// The stacks that are being released, and that CloudFormation must therefore have imported.
     pub handed_over: Vec<RecordKey>,
 }
 
-/// Which of the resources that a plan updates are read, to find the changes by hand that it overwrites.
+/// Which updated resources are read from AWS, to find the manual changes (*hotfixes*) that the plan overwrites.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UpdateReads {
-    /// Nobody looks at the plan, and a hotfix refuses nothing.
+    /// None are read, because nobody sees the plan, and a hotfix never refuses a run.
     #[default]
     Nothing,
-    /// A run that may stop to ask reads nothing for new code, so that the most common deploy stays as fast as it can be.
+    /// Only resources whose settings change are read, not those that only get new code. This keeps the most common
+    /// interactive deploy fast.
     ChangedSettings,
     All,
 }
 
-/// What AWS will probably say about one stack: that a property is misspelt, for example, or that a name is taken.
+/// What AWS will probably object to in one stack, such as a misspelt property or a name that is taken.
 #[derive(Clone, Debug)]
 pub struct Prediction {
     pub stack: RecordKey,
@@ -83,13 +88,13 @@ pub struct ExternalState<'s> {
     pub partners: BTreeMap<RecordKey, Record>,
     /// The records of the producers that could be read, with their construct paths.
     pub producers: &'s [(Record, Paths)],
-    /// For each stack, one of its doomed resources that CloudFormation has.
+    /// For each stack, a resource that it deletes and that CloudFormation manages too.
     pub in_cloudformation: BTreeMap<RecordKey, SharedWithCloudFormation>,
     pub predictions: &'s [Prediction],
     pub hotfixes: BTreeMap<RecordKey, StackHotfixes>,
     /// The stacks that are to be handed over, and that CloudFormation has not imported.
     pub not_imported: &'s [RecordKey],
-    /// What is wrong with the alarms of the run, or why they could not be looked at.
+    /// The problem with the alarms of the run, or the error from reading them.
     pub alarm: Option<Result<AlarmProblem>>,
     /// The response of the review function or why there is none, once [`Verdict::reviewer`](crate::run::plan::Verdict::reviewer) was asked.
     pub review: Option<Result<Value, String>>,
@@ -115,7 +120,7 @@ impl RunPlan<'_> {
             required.updates = UpdateReads::ChangedSettings;
         }
 
-        // A dry run comes before the import.
+        // A dry run of a release comes before the import into CloudFormation, so it cannot check that import.
         if !self.is_dry_run() && self.config.destroy().is_ok_and(|task| task.hand_over) {
             required.handed_over = self.config.stacks();
         }
@@ -128,6 +133,7 @@ impl RunPlan<'_> {
                     .producers
                     .extend(stack.producers().into_iter().filter(|producer| !self.has(producer)));
             }
+
             match &stack.work {
                 Work::Deploy(deployment) => {
                     required.add_deployment(deployment, timing);
@@ -158,6 +164,7 @@ impl RunPlan<'_> {
                 }
             }
         }
+
         // The locks are read for a scan for consumers, and that scan needs all records.
         required.all_records |= required.locks;
         required.doomed.retain(|_, resources| !resources.is_empty());
@@ -167,7 +174,7 @@ impl RunPlan<'_> {
 }
 
 impl StackPlan {
-    /// Returns the stacks from which this one has values, or is going to get them.
+    /// Returns the stacks whose values this stack uses, before or after the run.
     fn producers(&self) -> BTreeSet<RecordKey> {
         let imports = &self.plan().imports;
         let values = imports.exports.values().chain(imports.outputs.values());

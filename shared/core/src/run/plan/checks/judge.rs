@@ -1,4 +1,8 @@
 //! The one place that decides whether the plan of a run may be carried out.
+//!
+//! The `resolve` function calls [`judge`] before anything changes. It runs the checks of this folder, and returns a
+//! [`Verdict`] with all refusals: a dry run shows them, and a real run fails with the first. The order of the checks
+//! is therefore the order in which users see errors.
 
 use std::collections::BTreeMap;
 
@@ -41,15 +45,16 @@ pub struct Verdict {
     pub notices: Vec<String>,
     /// The id of the plan of a destroy, if a rule asks for one.
     pub plan_id: Option<String>,
-    /// What the steps of the stacks have to know, by their ids. Stacks for which there is nothing are left out.
+    /// What the later steps have to know about each stack, by its id. Stacks with only defaults are omitted.
     pub stacks: BTreeMap<String, PreparedStack>,
-    /// The review function, if it has yet to be asked. Then the plan has to be judged again with its response.
+    /// The ARN of the administrator's review function, if it still has to be asked. The plan is then judged again
+    /// with its response.
     pub reviewer: Option<String>,
 }
 
 #[derive(Debug)]
 pub struct Refusal {
-    /// The stack with whose plan it is shown, unless it is about the run.
+    /// The stack with whose plan the refusal is shown. It is `None` for a refusal of the whole run.
     pub stack: Option<RecordKey>,
     pub error: Error,
 }
@@ -58,8 +63,8 @@ impl Verdict {
     /// Fails if the run is refused.
     ///
     /// # Errors
-    /// Returns the first refusal. Those right after it are added as long as they too are about a stack, or
-    /// about the run.
+    /// Returns the first refusal, combined with the directly following ones of the same kind: about a stack, or about
+    /// the run.
     pub fn check(&self) -> Result<()> {
         let Some(first) = self.refusals.first() else {
             return match &self.reviewer {
@@ -67,10 +72,10 @@ impl Verdict {
                 None => Ok(()),
             };
         };
-        let is_of_stack = first.stack.is_some();
-        let alike = self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_of_stack);
+        let is_about_stack = first.stack.is_some();
+        let alike = self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_about_stack);
         let errors = alike.map(|refusal| refusal.error.clone()).collect();
-        if is_of_stack { scan::together(errors) } else { Error::all(errors) }
+        if is_about_stack { scan::together(errors) } else { Error::all(errors) }
     }
 
     fn refuse(&mut self, errors: impl IntoIterator<Item = Error>) {
@@ -82,28 +87,30 @@ impl Verdict {
     }
 }
 
-/// Returns all refusals of a plan: those of consumers and export names, of protection, of owners, of moves, of data, of the approval, of the rules
-/// and of the alarms.
+/// Checks a plan, and returns all refusals. They concern consumers and export names, termination protection,
+/// ownership, moves, the loss of data, the approval, the installation's rules and alarms.
 pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
     let mut judge =
         Judge { plan, external, edges: Edges::on_record(&external.records), verdict: Verdict::default() };
     match &plan.config.task {
-        Task::Deploy(task) => judge.stacks_of_deploy(task),
-        Task::Destroy(task) => judge.stacks_of_destroy(task),
+        Task::Deploy(task) => judge.check_deploy_stacks(task),
+        Task::Destroy(task) => judge.check_destroy_stacks(task),
     }
+
     judge.verdict.refuse(plan.refusals_of_owners(external));
     judge.verdict.refuse(plan.refused_losses());
     if plan.guards.need_views() {
-        judge.changes();
+        judge.check_guards_of_changes();
     }
+
     if plan.is_dry_run() {
-        judge.predictions();
+        judge.add_predictions();
     }
     judge.verdict
 }
 
-/// Asks for an approval if a deploy takes stacks from the apps that own them. The records alone show that, so a run is judged for it
-/// before it publishes assets, takes locks or makes a plan.
+/// Demands an approval if a deploy takes stacks from the apps that own them. The records alone show that, so this
+/// check runs before assets are published, locks are taken or a plan is made.
 pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
     let mut taken = Vec::new();
     for (key, record) in records {
@@ -138,13 +145,13 @@ fn not_imported(key: &RecordKey) -> Error {
 struct Judge<'j> {
     plan: &'j RunPlan<'j>,
     external: &'j ExternalState<'j>,
-    /// The edges of all records that were read.
+    /// The dependencies between stacks, from all records that were read.
     edges: Edges,
     verdict: Verdict,
 }
 
 impl Judge<'_> {
-    fn stacks_of_deploy(&mut self, task: &DeployTask) {
+    fn check_deploy_stacks(&mut self, task: &DeployTask) {
         let plan = self.plan;
         self.verdict.refuse(task.refusals_as_errors());
         self.verdict.refuse(plan.protections());
@@ -156,8 +163,8 @@ impl Judge<'_> {
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
 
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
-            for (other, its_record) in &self.external.partners {
-                self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, its_record));
+            for (other, partner_record) in &self.external.partners {
+                self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, partner_record));
             }
         }
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
@@ -187,8 +194,8 @@ impl Judge<'_> {
             } else {
                 deployment.stack.check_revert(stack.plan())
             };
-            let repeat = || deployment.stack.check_repeat(&deployment.planned);
-            self.verdict.refuse_stack(stack.key(), removal.and_then(|()| repeat()).err());
+            let checked = removal.and_then(|()| deployment.stack.check_repeat(&deployment.planned));
+            self.verdict.refuse_stack(stack.key(), checked.err());
 
             if prepared != PreparedStack::default() {
                 self.verdict.stacks.insert(id_in_run(stack.key()), prepared);
@@ -208,22 +215,23 @@ impl Judge<'_> {
         let mut warnings = plan.moves.notes(key);
         if !deployment.stack.recreate.is_empty() {
             let consumers = plan.outside_dependents(key, &self.edges, &[EdgeKind::Import, EdgeKind::Read]);
-            warnings.extend((!consumers.is_empty()).then(|| {
-                format!(
+            if !consumers.is_empty() {
+                warnings.push(format!(
                     "this deploy recreates resources of {key}. These stacks read from it, and keep the old values until you deploy \
                      them: {}",
-                    consumers.join(", ")
-                )
-            }));
+                    consumers.join(", ")));
+            }
         }
+
         warnings.extend(plan.warning_of_dependents(stack, &self.edges));
         warnings.extend(regional_exports::warnings(stack.plan()));
-        // The views of a dry run have these already.
+        // The views of a dry run have these warnings already.
         if !plan.is_dry_run() {
             warnings.extend(stack.warnings_of_empty_successors());
             warnings.extend(plan.warnings_of_readers(stack, self.external));
         }
-        // Each step of the run knows those that the input names.
+
+        // The imports of existing resources that the input names are in `run.json`. Only the others are passed on.
         let mut existing = deployment.stack.existing.clone();
         existing.retain(|address, _| !deployment.stack.stack.inputs.config.existing.contains_key(address));
 
@@ -243,12 +251,13 @@ impl Judge<'_> {
         }
     }
 
-    fn stacks_of_destroy(&mut self, task: &DestroyTask) {
+    fn check_destroy_stacks(&mut self, task: &DestroyTask) {
         let plan = self.plan;
         let external = self.external;
         let keys = plan.config.stacks();
 
-        // The consumers of such a stack would be left without a producer.
+        // If cdkd gave up a stack that CloudFormation has not imported, its consumers would be left without a
+        // producer.
         if !external.not_imported.is_empty() {
             self.verdict.refuse(external.not_imported.iter().map(not_imported));
             return;
@@ -263,20 +272,23 @@ impl Judge<'_> {
             let producers: Vec<_> = intents.filter(|intent| intent.takes_from_others()).collect();
             self.verdict.refuse(check_destroy(&producers, &keys, external).err());
         }
-        // A stack that is only forgotten keeps its proxy stack and all of its resources.
+
+        // If all resources are retained, nothing is deleted, not even the proxy stack that provides exports to
+        // CloudFormation.
         let deleted_stacks = if task.retain_all { &[] } else { &plan.stacks[..] };
-        let deleted = || deleted_stacks.iter();
-        let of_importers = deleted().filter_map(|stack| {
+        let importer_errors = deleted_stacks.iter().filter_map(|stack| {
             check_importers(stack.key(), external, |importer| plan.has(&importer.key)).err()
         });
-        self.verdict.refuse(scan::together(of_importers.collect()).err());
+
+        self.verdict.refuse(scan::together(importer_errors.collect()).err());
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
-        for stack in deleted() {
-            for (other, its_record) in &external.partners {
-                self.verdict.refuse(unfinished_move(stack.key(), stack.record(), other, its_record));
-                self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, its_record));
+        for stack in deleted_stacks {
+            for (other, partner_record) in &external.partners {
+                self.verdict.refuse(unfinished_move(stack.key(), stack.record(), other, partner_record));
+                self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, partner_record));
             }
         }
+
         // A deploy may have extended the expiry or added a reader since the schedule started this run.
         if task.conditions.only_if_expired {
             for stack in &plan.stacks {
@@ -289,6 +301,7 @@ impl Judge<'_> {
                 self.verdict.refuse(plan.check_unused(key, &self.edges, external).err());
             }
         }
+
         if let Some(ApprovedPlan::Destroy(given)) = &plan.guards.approved
             && !plan.has_id_of_destroy(given, external)
         {
@@ -299,8 +312,8 @@ impl Judge<'_> {
         self.verdict.refuse(plan.protections());
     }
 
-    /// Adds what AWS will probably refuse. Only a dry run reports that, because in a deploy AWS has the last word.
-    fn predictions(&mut self) {
+    /// Adds what AWS will probably refuse. Only a dry run reports that; a real deploy lets AWS decide.
+    fn add_predictions(&mut self) {
         for Prediction { stack, errors, warnings } in self.external.predictions {
             self.verdict.refuse_stack(stack, errors.iter().cloned());
 
@@ -310,8 +323,8 @@ impl Judge<'_> {
         }
     }
 
-    /// Checks the guards that concern only the stacks which change: the approval, the rules and the alarms.
-    fn changes(&mut self) {
+    /// Checks the guards that apply only if a stack changes: the approval, the installation's rules and the alarms.
+    fn check_guards_of_changes(&mut self) {
         let plan = self.plan;
         let guards = &self.plan.guards;
         let views = plan.views(self.external);
@@ -320,12 +333,15 @@ impl Judge<'_> {
         } else {
             approval::reason(&views, guards.approval)
         };
+
         if let Some(reason) = reason {
             let error = needs_approval(&reason);
-            // A terminal goes on with a plan, which shows the other refusals. So its run only says that it has a question.
+            // An interactive client reacts to this error by making a plan, which shows the other refusals. So this
+            // error comes first.
             let position = if guards.stops_to_ask { 0 } else { self.verdict.refusals.len() };
             self.verdict.refusals.insert(position, Refusal { stack: None, error });
         }
+
         // A stack whose resources are only checked may change too.
         let changing =
             plan.stacks.iter().zip(&views).filter(|(stack, view)| view.changes || stack.plan().has_steps());
@@ -333,12 +349,13 @@ impl Judge<'_> {
         if changing.is_empty() {
             return;
         }
-        self.saved_plan(&changing);
+        self.check_saved_plan_rule(&changing);
 
         let mut deployed = Vec::new();
         for stack in plan.stacks.iter().filter(|stack| stack.record().was_deployed()) {
             deployed.extend(changing.iter().find(|key| *key == stack.key()).cloned());
         }
+
         self.verdict.refuse(self.external.alarm.clone().map(|found| match found {
             Ok(problem) => problem.before_deploy(&deployed),
             Err(error) => error,
@@ -353,13 +370,15 @@ impl Judge<'_> {
         }
     }
 
-    /// Checks the rule that some stacks change only by a saved plan. A dry run makes that plan, so it only says so.
-    fn saved_plan(&mut self, changing: &[RecordKey]) {
+    /// Checks the rule that some stacks change only by a saved plan. A dry run makes that plan, so it gets only a
+    /// notice.
+    fn check_saved_plan_rule(&mut self, changing: &[RecordKey]) {
         let plan = self.plan;
         let guards = &self.plan.guards;
         if guards.approved.is_some() {
             return;
         }
+
         let is_destroy = matches!(plan.config.task, Task::Destroy(_));
         let hint_of_deploy = format!(
             "make a plan with {}, or by adding `--dry-run` to this command, and then run the command at its end",
@@ -380,7 +399,8 @@ impl Judge<'_> {
 }
 
 impl RunPlan<'_> {
-    /// Returns the id that stands for the steps of a destroy, for the stacks as they were created, and for their readers.
+    /// Returns the plan id of a destroy: a digest of its steps, of the `AWS::StackId` of each stack, and of the
+    /// stacks that lose a value.
     fn id_of_destroy(&self, external: &ExternalState<'_>) -> String {
         let mut bound = BTreeMap::new();
         for stack in &self.stacks {
@@ -391,8 +411,8 @@ impl RunPlan<'_> {
         id_of(json!([self.id_of_steps(), bound]).to_string().as_bytes())
     }
 
-    /// Whether `given` is the id of this destroy. Earlier versions of cdkd have given out the id of the steps
-    /// alone, so that counts too.
+    /// Whether `given` is the plan id of this destroy. The id of the steps alone is accepted too, because earlier
+    /// versions of cdkd have printed that.
     fn has_id_of_destroy(&self, given: &str, external: &ExternalState<'_>) -> bool {
         [self.id_of_destroy(external), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }
@@ -405,7 +425,8 @@ impl RunPlan<'_> {
         self.stacks.iter().filter_map(|stack| self.protection(stack))
     }
 
-    /// Says how to start this rollback again after another deploy, when "the last deploy" has become that one.
+    /// Returns the command that repeats this rollback after another deploy. A plain rollback would then undo that
+    /// deploy instead.
     fn same_rollback(&self) -> String {
         let Some(resources) = self.deployments().find_map(|deployment| deployment.stack.rollback_resources())
         else {
@@ -413,21 +434,23 @@ impl RunPlan<'_> {
             return format!("run {}", NextCommand::destroy(leaving.map(StackPlan::key)));
         };
 
-        // Without names, the command would also take the stacks of that run which this rollback leaves out.
+        // The stacks are named, because the command would otherwise include those that this rollback leaves out.
         let returning = self.stacks.iter().filter(|stack| stack.reason() != StackReason::Follower);
         format!("run {}", NextCommand::rollback_to(returning.map(StackPlan::key), &resources.point.name()))
     }
 
-    /// Refuses to remove a stack with termination protection (requirement P13). For the source of a move, the moves decide.
+    /// Refuses to remove a stack with termination protection (requirement P13). The source stack of a move is checked
+    /// with the moves.
     fn protection(&self, stack: &StackPlan) -> Option<Error> {
         if stack.reason() != StackReason::Leaving {
             return None;
         }
+
         let error = protection(stack.key(), stack.record())?;
         match self.config.action() {
             Action::Forget => None,
             Action::Destroy | Action::Expire => Some(error),
-            // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
+            // As in CloudFormation, termination protection does not prevent rolling back the creation of a stack.
             Action::Rollback if stack.record().is_new() => None,
             Action::Rollback => Some(error.hint(format!(
                 "the rollback would destroy this stack: roll back only the other stacks, or deploy it with \
@@ -442,7 +465,8 @@ impl RunPlan<'_> {
     }
 }
 
-/// Refuses to remove anything in a run that is only to forget resources. Its template is that of the last successful deploy.
+/// Refuses deletes and replacements in a run that should only remove resources from the record. Such a run deploys
+/// the template of the last successful deploy.
 fn check_forgetting(plan: &Plan) -> Result<()> {
     let is_removed =
         |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);

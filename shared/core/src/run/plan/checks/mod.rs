@@ -1,6 +1,7 @@
-//! Finds all that refuses the plan of a run or deserves a warning, in a file for each reason.
+//! The checks that refuse the plan of a run or add a warning, with one file for each topic.
 //!
-//! What is wrong within one stack is found in `stack_plan::checks`. Start with `judge`, which calls the others.
+//! These checks concern several stacks, or the guards of the run; those within one stack are in `stack_plan::checks`.
+//! Start with `judge`, which calls the others.
 
 mod alarms;
 pub(super) mod bound;

@@ -1,4 +1,7 @@
-//! Refuses what would take a stack from its app, a resource from CloudFormation, or data from its protection.
+//! Refuses plans that violate the ownership or the protection of a stack or resource. `judge` calls these checks.
+//!
+//! A run must not delete a resource that CloudFormation also manages, change the owning app of a stack that is only a
+//! dependency, let an imported resource expire, or move data to a stack that the installation's rules do not protect.
 
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
@@ -13,7 +16,7 @@ use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::template::Resources as _;
 
-/// For how many resources of a stack CloudFormation is asked whether it has them.
+/// CloudFormation is asked about at most this many resources of a stack.
 const SAMPLED: usize = 10;
 
 /// A resource that a plan deletes, as CloudFormation would know it.
@@ -21,11 +24,11 @@ const SAMPLED: usize = 10;
 pub struct DoomedResource {
     pub type_name: ResourceType,
     pub physical_id: PhysicalId,
-    /// Whether the app keeps data in it. Any stack of CloudFormation may have imported such a resource.
+    /// Whether the app keeps data in the resource. Any CloudFormation stack may have imported such a resource.
     pub is_store: bool,
 }
 
-/// A resource that a plan deletes, and the stack of CloudFormation that has it too.
+/// A resource that a plan deletes, and the CloudFormation stack that manages it too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedWithCloudFormation {
     pub physical_id: PhysicalId,
@@ -33,8 +36,8 @@ pub struct SharedWithCloudFormation {
 }
 
 impl StackPlan {
-    /// Returns some of the resources that the plan deletes, if it removes the stack or loses data. Leftovers come first, and then
-    /// those with data.
+    /// Returns a sample of the resources that the plan deletes, if it removes the stack or loses data. Leftovers
+    /// (which an earlier run failed to delete) come first, and then resources with data.
     pub(crate) fn doomed(&self) -> Vec<DoomedResource> {
         let deletes = |step: &&Step| {
             matches!(step.operation, Operation::Delete | Operation::Replace)
@@ -77,18 +80,21 @@ impl RunPlan<'_> {
         errors
     }
 
-    /// Refuses to move a resource with data out of the reach of the rule that its loss has to be named, unless the input names it.
+    /// Refuses to move a resource with data from a stack that the rule `NamedDataLossStacks` protects to one that it
+    /// does not, unless `--allow-data-loss` names the resource.
     fn lost_protections(&self) -> Vec<Error> {
         let mut errors = Vec::new();
         for moved in self.moves.decided.iter().filter(|moved| holds_data(&moved.type_name)) {
             let [from, to] = [&moved.from, &moved.to]
                 .map(|location| RecordKey::new(location.stack.clone(), moved.region.clone()));
             let is_exposed = self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
+
             // A destroy only reverses moves.
             let is_exempt = self.config.deploy().is_err();
             if !is_exposed || is_exempt || self.guards.data.allowed.contains(&moved.from.to_string()) {
                 continue;
             }
+
             let message = format!(
                 "`{}` would lose its protection against data loss by moving to `{}`, because the parameter \
                  `NamedDataLossStacks` of the cdkd installation does not list {to}",
@@ -129,7 +135,8 @@ fn owned_by_cloudformation_error(key: &RecordKey, shared: &SharedWithCloudFormat
     Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
 }
 
-/// Refuses to give a mere dependency the owner back that it had before it was locked.
+/// Refuses the deploy of a dependency whose owning app has changed between its selection and its lock. The deploy
+/// would restore the earlier owner.
 fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
     if stack.reason() != StackReason::Dependency {
         return None;
@@ -142,7 +149,7 @@ fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
     })
 }
 
-/// Refuses to let resources expire that were not created to.
+/// Refuses to delete imported resources when a stack expires, because they were not created as temporary ones.
 fn imported_resources(stack: &StackPlan) -> Vec<Error> {
     let is_imported = |step: &&Step| {
         step.operation == Operation::Delete && step.before.as_ref().is_some_and(ResourceState::is_imported)

@@ -1,7 +1,9 @@
-//! What a plan means for the stacks that read outputs, or only depend on a stack (requirements G13, G14).
+//! Finds out what a plan means for *readers*, the stacks that use its outputs through `Fn::GetStackOutput`, and for
+//! stacks that only depend on it (requirements G13, G14).
 //!
-//! Readers in the run are deployed before the deletes. Readers outside of it cause a warning, and prevent
-//! only an expiry.
+//! Unlike an import, such a read does not protect the output. Readers in the run are deployed before the deletes.
+//! Readers outside of the run cause a warning, and refuse only the destroy of an expired stack. A *leftover* is a
+//! resource that an earlier deploy has replaced or removed, but not yet deleted.
 
 use std::collections::BTreeSet;
 
@@ -30,13 +32,13 @@ use crate::stack_plan::{Operation, Step};
 use crate::state::{Record, ResourceState};
 
 /// How many stacks a message names.
-const NAMED: usize = 20;
+const MAX_LISTED: usize = 20;
 
-/// What becomes of an output.
+/// The value of an output after the deploy.
 #[derive(Debug, PartialEq)]
 enum NextValue {
     Known(Value),
-    /// Only the deploy will tell.
+    /// The value is known only during the deploy.
     Unknown,
     Removed,
 }
@@ -53,7 +55,7 @@ impl Losses {
     }
 }
 
-fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> view::Reader {
+fn reader_view(reader: &RecordKey, output: &str, effect: ReaderEffect) -> view::Reader {
     view::Reader {
         stack: reader.stack.to_string(),
         region: reader.region.to_string(),
@@ -64,8 +66,8 @@ fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> view::Reader
     }
 }
 
-/// Names the output of a read with its stack, for the plan of another one.
-fn qualified(reader: &Reader<'_>) -> String {
+/// Returns the output that a reader uses as `Stack.Output`, for the plan of a stack that does not have this output.
+fn qualified_output(reader: &Reader<'_>) -> String {
     format!("{}.{}", reader.source.stack, reader.output)
 }
 
@@ -88,7 +90,7 @@ impl StackPlan {
         DeletedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
     }
 
-    /// Whether the plan may delete a resource that outputs of its former stacks have named.
+    /// Whether the plan may delete a resource that has moved here, and that was in an output of its former stack.
     fn deletes_moved_resource(&self) -> bool {
         self.deleted_states().any(|state| !state.former_outputs().is_empty())
     }
@@ -97,7 +99,7 @@ impl StackPlan {
         self.plan().steps().filter(|step| may_delete(step)).filter_map(|step| step.before.as_ref())
     }
 
-    /// Whether the plan deletes what an earlier deploy has replaced or left.
+    /// Whether the plan deletes a leftover.
     pub(super) fn deletes_leftovers(&self) -> bool {
         let deploy = self.record().deploy().unwrap_or_default();
         // Only the step of a pending delete has an id that differs from its logical id.
@@ -105,7 +107,8 @@ impl StackPlan {
         self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
     }
 
-    /// Whether the plan may change or remove an output, or deletes what one may have named before.
+    /// Whether the plan may change or remove an output, or deletes a resource that an earlier value of an output may
+    /// refer to.
     pub(super) fn disturbs_outputs(&self) -> bool {
         self.deletes_moved_resource()
             || self.records().into_iter().any(|(path, record)| {
@@ -117,7 +120,7 @@ impl StackPlan {
     }
 
     fn current_value(&self, path: &StackPath, output: &str) -> Option<Value> {
-        let (_, record) = self.records().into_iter().find(|(own, _)| *own == path)?;
+        let (_, record) = self.records().into_iter().find(|(record_path, _)| *record_path == path)?;
         record.outputs().shift_remove(output)
     }
 
@@ -133,7 +136,7 @@ impl StackPlan {
         }
     }
 
-    /// Returns what the plan does to a stack that reads from this one, and that is not deployed with it.
+    /// Returns the effect of the plan on a reader that is not part of the run.
     fn effect_on(&self, reader: &Reader<'_>, losses: &Losses) -> Option<ReaderEffect> {
         if reader.new_owner.is_some() {
             return self
@@ -141,6 +144,7 @@ impl StackPlan {
                 .any(|state| reader.may_have(&state.former_outputs()))
                 .then_some(ReaderEffect::Loses);
         }
+
         let path = StackPath::below(self.key(), &reader.source).unwrap_or_default();
         let current = self.current_value(&path, reader.output);
         if let NextValue::Known(next) = &self.next_value(&path, reader.output)
@@ -148,7 +152,8 @@ impl StackPlan {
         {
             return None;
         }
-        // No record says what an earlier value names, so it may be anything.
+
+        // No record says which resource an earlier value refers to, so any delete may affect the reader.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
             Match::Other => !losses.deleted.is_empty(),
@@ -167,7 +172,7 @@ impl StackPlan {
             NextValue::Known(next) if next == current => None,
             NextValue::Removed => Some(ReaderEffect::Loses),
             _ if losses.are_named_by(&current) => Some(ReaderEffect::Loses),
-            // The value may be a part of an id, which no search finds.
+            // The value may be only a part of the id of a replaced resource, which the search above does not find.
             NextValue::Unknown if losses.has_replacement => Some(ReaderEffect::Loses),
             NextValue::Known(_) | NextValue::Unknown => Some(ReaderEffect::Outdated),
         }
@@ -179,7 +184,7 @@ fn replaces_for_certain(step: &Step) -> bool {
 }
 
 impl Deployment {
-    /// Whether the stack may have a value of another one that its deploy takes from it.
+    /// Whether the deploy may make this stack stop using a value of another stack.
     fn gives_up_values(&self) -> bool {
         let imports = &self.planned.plan.imports;
         let is_unknown = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
@@ -200,52 +205,64 @@ impl Deployment {
 }
 
 impl RunPlan<'_> {
-    /// Whether the deletes of a stack have to wait for other stacks, beyond what exports demand.
+    /// Whether the deletes of a stack have to wait until other stacks of the run are deployed, for other reasons than
+    /// its exports.
     pub(crate) fn awaits_dependents(&self, stack: &StackPlan) -> bool {
         let key = stack.key();
         if stack.reason().leaves() && self.stacks.len() > 1 {
             return true;
         }
-        // The stack that replaces a resource which has just come from another one may delete it only when that has let go.
+
+        // If the stack replaces a resource that has just moved here, the former stack has to give up the old resource
+        // first.
         if stack.plan().applies.iter().any(|step| step.has_moved_here() && step.removes()) {
             return true;
         }
+
         if !stack.may_delete() {
             return false;
         }
-        // A handler must not delete what another stack is about to import.
+
+        // The delete of a custom resource must not remove a resource that another stack is about to import.
         let is_imported = |target: ResourceState| {
             let mut steps = self.stacks.iter().flat_map(|other| &other.plan().applies);
             steps.any(|step| {
                 step.operation == Operation::Adopt && step.identifier.as_ref() == Some(target.id())
             })
         };
+
         if stack.deleted_states().filter_map(deleted_target).any(is_imported) {
             return true;
         }
-        // Any stack of the run may have read its name from the former one.
+
+        // Any stack of the run may have read the name of a moved resource from its former stack.
         if stack.deletes_moved_resource() && self.stacks.len() > 1 {
             return true;
         }
-        // A nested stack does not know the earlier values of an export that it takes over, so these may name anything.
+
+        // A nested stack does not know the earlier values of an export that it takes over, so they may refer to any
+        // resource.
         if stack.deployment().is_some_and(Deployment::moves_export) && self.stacks.len() > 1 {
             return true;
         }
+
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
         let deleted = stack.deleted();
-        // The handler of a custom resource may be in any stack on which that depends.
-        let needs_it = |other: &Deployment| {
+
+        // The handler of a custom resource may be in any stack on which the resource's stack depends.
+        let uses_deleted = |other: &Deployment| {
             other.deletes_custom_resource() || other.planned.plan.steps().any(|step| has_used(step, &deleted))
         };
         self.deployments().any(|other| {
             readers.contains(other.stack.key()) && other.gives_up_values()
-                || dependents.contains(other.stack.key()) && needs_it(other)
+                || dependents.contains(other.stack.key()) && uses_deleted(other)
         })
     }
 
-    /// Returns the stacks that keep an old value of a stack, or lose what it names, because the run gives them no other.
+    /// Returns the stacks that the run does not update, and that keep an outdated value of `stack` or lose the
+    /// resource behind it.
     pub(crate) fn affected_readers(
         &self,
         stack: &StackPlan,
@@ -260,6 +277,7 @@ impl RunPlan<'_> {
         if readers.is_empty() && proxy_outputs.is_empty() {
             return affected;
         }
+
         // An output may pass on the value of an earlier stack.
         let is_origin = |other: &StackPlan| {
             other.key() == stack.key() || self.edges.dependents([other.key()]).contains(stack.key())
@@ -267,11 +285,14 @@ impl RunPlan<'_> {
         let losses = self.losses(is_origin);
         for reader in readers {
             let output =
-                if reader.new_owner.is_some() { qualified(&reader) } else { reader.output.to_owned() };
-            affected
-                .extend(stack.effect_on(&reader, &losses).map(|effect| shown(reader.key, &output, effect)));
+                if reader.new_owner.is_some() { qualified_output(&reader) } else { reader.output.to_owned() };
+            affected.extend(
+                stack.effect_on(&reader, &losses).map(|effect| reader_view(reader.key, &output, effect)),
+            );
         }
-        // A stack that is only forgotten leaves its proxy stack as it is.
+
+        // A stack that cdkd only stops managing keeps its proxy stack, from which CloudFormation stacks read its
+        // outputs.
         if self.config.action() != Action::Forget {
             for output in proxy_outputs {
                 if stack.effect_of_change(&StackPath::ROOT, &output, &losses) == Some(ReaderEffect::Loses) {
@@ -286,43 +307,47 @@ impl RunPlan<'_> {
         affected
     }
 
-    /// Returns the stacks of the run whose templates read from one that leaves.
+    /// Returns the stacks of the run whose templates still read from `source`, if the run removes `source`.
     fn readers_in_run(&self, source: &StackPlan) -> Vec<view::Reader> {
-        let mut found = Vec::new();
+        let mut readers_of_source = Vec::new();
         if source.reason().leaves() {
             for Deployment { stack, planned } in self.deployments() {
                 let reads = planned.parts.values().flat_map(|part| Reader::all_of(stack.key(), &part.reads));
                 let from_source = reads.filter(|reader| reader.producer() == *source.key());
-                found.extend(from_source.map(|reader| shown(reader.key, reader.output, ReaderEffect::Loses)));
+                readers_of_source.extend(
+                    from_source.map(|reader| reader_view(reader.key, reader.output, ReaderEffect::Loses)),
+                );
             }
         }
-        found
+        readers_of_source
     }
 
-    /// Returns the importers outside of the run that lose a resource in this way: the stack reads a value
-    /// with `Fn::GetStackOutput` and exports it again. The import does not protect the resource, because the
-    /// read does not.
+    /// Returns the importers outside of the run that lose a resource which `stack` reads with `Fn::GetStackOutput`
+    /// and exports again. The import does not protect the resource, because the read does not.
     fn importers_behind_read(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
             return Vec::new();
         }
+
         let losses = self.losses(|other| {
             self.edges.unprotected(other.key()).iter().any(|edge| edge.consumer == *stack.key())
         });
+
         let exports = stack.records().into_iter().flat_map(|(_, record)| record.importable());
         let lost: Vec<ExportName> =
             exports.filter(|(_, value)| losses.are_named_by(value)).map(|(name, _)| name.into()).collect();
         if lost.is_empty() {
             return Vec::new();
         }
+
         let importers =
             scan::consumers(stack.key(), Some(&lost), external.records.iter().copied()).unwrap_or_default();
         let outside = importers.consumers.iter().filter(|importer| !self.has(&importer.key));
-        outside.map(|importer| shown(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
+        outside.map(|importer| reader_view(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
     }
 
-    /// Returns the readers behind other stacks, all outside of the run, if a stack deletes what an earlier deploy has left. That deploy
-    /// may have reached only some of them, and their records do not say what an old value names.
+    /// Returns the indirect readers outside of the run, if `stack` deletes a leftover. The earlier deploy may have
+    /// updated only some of them, and their records do not say which resource an old value refers to.
     fn distant_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if !stack.deletes_leftovers() {
             return Vec::new();
@@ -333,13 +358,14 @@ impl RunPlan<'_> {
         let is_distant = |reader: &Reader<'_>| {
             relays.contains(&lock_of(&reader.source)) && !self.has(&reader.source) && !self.has(reader.key)
         };
-        let show = |reader: Reader<'_>| shown(reader.key, &qualified(&reader), ReaderEffect::Loses);
+        let show =
+            |reader: Reader<'_>| reader_view(reader.key, &qualified_output(&reader), ReaderEffect::Loses);
         readers::all(&external.records).filter(is_distant).map(show).collect()
     }
 
-    fn losses(&self, counts: impl Fn(&StackPlan) -> bool) -> Losses {
+    fn losses(&self, is_included: impl Fn(&StackPlan) -> bool) -> Losses {
         let stacks: Vec<&StackPlan> =
-            self.stacks.iter().filter(|stack| stack.may_delete() && counts(stack)).collect();
+            self.stacks.iter().filter(|stack| stack.may_delete() && is_included(stack)).collect();
         Losses {
             deleted: stacks.iter().map(|stack| stack.deleted()).collect(),
             has_replacement: stacks.iter().flat_map(|stack| &stack.plan().applies).any(replaces_for_certain),
@@ -372,7 +398,7 @@ impl RunPlan<'_> {
         self.stacks.iter().filter_map(basis).collect()
     }
 
-    /// Returns the warnings about those readers, for a run whose plan nobody sees.
+    /// Returns a warning for each affected reader. A real run needs these, because nobody sees its plan.
     pub(super) fn warnings_of_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<String> {
         let warning = |reader: view::Reader| {
             let view::Reader { stack: name, region, output, effect, .. } = reader;
@@ -382,27 +408,29 @@ impl RunPlan<'_> {
                     "may then refer to a resource that no longer exists; deploy that stack too"
                 }
             };
+
             let source = if output.contains('.') { ", which may pass on a value of" } else { " of" };
             format!(
                 "{name} ({region}) reads the output `{output}`{source} {}, and {consequence}",
                 stack.key()
             )
         };
-        // The plan of the stack warns of those in CloudFormation.
+
+        // The plan of the stack has its own warning about readers in CloudFormation.
         let readers = self.affected_readers(stack, external).into_iter();
         readers.filter(|reader| !reader.is_in_cloudformation).map(warning).collect()
     }
 
-    /// Returns the stacks outside of the run that have an edge of one of these kinds to a stack.
+    /// Returns the stacks outside of the run that depend on the stack `key` in one of these ways.
     pub(crate) fn outside_dependents(
         &self,
         key: &RecordKey,
         edges: &Edges,
         kinds: &[EdgeKind],
     ) -> Vec<String> {
-        let found = edges.to(key).filter(|edge| kinds.contains(&edge.kind) && !self.has(&edge.consumer));
-        let found: BTreeSet<_> = found.map(|edge| edge.consumer.to_string()).collect();
-        found.into_iter().collect()
+        let dependents = edges.to(key).filter(|edge| kinds.contains(&edge.kind) && !self.has(&edge.consumer));
+        let dependents: BTreeSet<_> = dependents.map(|edge| edge.consumer.to_string()).collect();
+        dependents.into_iter().collect()
     }
 
     /// Refuses the expiry of a stack that others read from or depend on.
@@ -419,7 +447,7 @@ impl RunPlan<'_> {
         }
         let message = format!(
             "{key} is not destroyed at its expiry while these stacks read from it or depend on it: {}",
-            abridged(&dependents, NAMED, ", ")
+            abridged(&dependents, MAX_LISTED, ", ")
         );
         Err(Error::new(Code::StackHasActiveImportsError, message).hint(format!(
             "destroy those stacks first, or destroy the expired stack anyway with {}",
@@ -428,7 +456,7 @@ impl RunPlan<'_> {
     }
 }
 
-/// Returns a warning that names the stacks which read from a destroyed one. `all` are the stacks that go together.
+/// Returns a warning that names the readers of a destroyed stack. `all` lists all stacks of the destroy.
 pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract<'_>]) -> Option<String> {
     let readers =
         readers::for_producer(key, records).into_iter().filter(|reader| !all.contains(&lock_of(reader.key)));
@@ -438,19 +466,19 @@ pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract
         format!(
             "these stacks read outputs of {key}, and keep their values after its destroy: {}. Remove these `Fn::GetStackOutput` \
              references before you deploy them again",
-            abridged(&names, NAMED, ", ")
+            abridged(&names, MAX_LISTED, ", ")
         )
     })
 }
 
-/// Returns a warning that names the outputs of a stack which stacks of CloudFormation may read from its proxy stack.
+/// Returns a warning that names the outputs which CloudFormation stacks may read from the proxy stack of a stack.
 pub fn warning_of_proxy_readers(key: &RecordKey, record: &Record) -> Option<String> {
     let outputs = Vec::from_iter(record.proxy_outputs());
     (!outputs.is_empty()).then(|| {
         format!(
             "CloudFormation stacks may read these outputs of {key}, and are not updated with it: {}; update any such \
              stack yourself",
-            abridged(&outputs, NAMED, ", ")
+            abridged(&outputs, MAX_LISTED, ", ")
         )
     })
 }

@@ -1,7 +1,9 @@
-//! Finds the [snapshots](crate::stack_plan::changes::snapshots) that a run would leave with the name of a resource which it
-//! deletes (requirement P36).
+//! Finds the [snapshots](crate::stack_plan::changes::snapshots) that a run would leave with a reference to a deleted
+//! resource (requirement P36).
 //!
-//! Such a snapshot is pinned, or it is in another stack than its source.
+//! A *snapshot*, such as a Lambda version, freezes the configuration of its *source*, the function. Suppose that a
+//! run points the function to a new table and deletes the old one. A version that is not replaced still uses the old
+//! table: it is *stranded*. This happens if the snapshot is pinned, or is in another stack than its source.
 
 use serde_json::Value;
 
@@ -22,21 +24,23 @@ struct ResourceInRun<'p> {
 
 pub(crate) struct StrandedSnapshot<'p> {
     snapshot: ResourceInRun<'p>,
-    /// The function, API or state machine that loses the name.
+    /// The function, API or state machine that stops referring to the deleted resource.
     source: ResourceInRun<'p>,
-    /// The stack that deletes the resource, and the logical id of that.
-    deleted: (&'p RecordKey, String),
+    /// The stack that deletes the resource.
+    deleting_stack: &'p RecordKey,
+    deleted_id: String,
 }
 
 impl StrandedSnapshot<'_> {
-    /// Returns the refusal, if the name has come from another stack. Within one stack, CloudFormation deletes the resource too.
+    /// Returns a refusal if the deleted resource is in another stack than the source. Within one stack there is only
+    /// a warning, because CloudFormation would delete the resource too.
     pub fn refusal(&self) -> Option<Error> {
-        (self.deleted.0 != self.source.key)
+        (self.deleting_stack != self.source.key)
             .then(|| Error::new(Code::StackHasActiveImportsError, self.message()).hint(self.hint()))
     }
 
     fn message(&self) -> String {
-        let Self { snapshot, source, deleted: (owner, id) } = self;
+        let Self { snapshot, source, deleting_stack: owner, deleted_id: id } = self;
         format!(
             "{owner} would delete `{id}`, but `{}` of {} still refers to it. That Lambda version or API deployment is a snapshot \
              of an earlier configuration of `{}`",
@@ -52,10 +56,11 @@ impl StrandedSnapshot<'_> {
     }
 }
 
-/// Returns the warnings about those of the snapshots in a stack that refuse nothing.
+/// Returns the warnings about the stranded snapshots of a stack that cause no refusal.
 pub(crate) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) -> Vec<String> {
-    let own = stranded.iter().filter(|snapshot| snapshot.snapshot.key == key && snapshot.refusal().is_none());
-    own.map(|snapshot| format!("{}; {}", snapshot.message(), snapshot.hint())).collect()
+    let warned =
+        stranded.iter().filter(|snapshot| snapshot.snapshot.key == key && snapshot.refusal().is_none());
+    warned.map(|snapshot| format!("{}; {}", snapshot.message(), snapshot.hint())).collect()
 }
 
 pub(super) fn deletes_for_certain(step: &Step) -> bool {
@@ -70,6 +75,7 @@ impl RunPlan<'_> {
         if deleting.is_empty() {
             return stranded;
         }
+
         for (snapshot, source, step) in self.outdated_snapshots() {
             let Some(state) = &step.before else { continue };
             let [before, after] =
@@ -82,14 +88,16 @@ impl RunPlan<'_> {
                 stranded.extend(lost.map(|id| StrandedSnapshot {
                     snapshot,
                     source,
-                    deleted: (stack.key(), id.to_string()),
+                    deleting_stack: stack.key(),
+                    deleted_id: id.to_string(),
                 }));
             }
         }
         stranded
     }
 
-    /// Returns the snapshots that stay as they are, each with a source that is updated and the step for that.
+    /// Returns the snapshots that the run keeps, each with a source that the run updates, and the step of that
+    /// update.
     fn outdated_snapshots(&self) -> Vec<(ResourceInRun<'_>, ResourceInRun<'_>, &Step)> {
         let updates = |step: &&Step| step.operation == Operation::Update;
         let updating: Vec<&StackPlan> = self
@@ -97,7 +105,8 @@ impl RunPlan<'_> {
             .iter()
             .filter(|stack| stack.plan().applies.iter().any(|step| updates(&step)))
             .collect();
-        let mut found = Vec::new();
+
+        let mut outdated = Vec::new();
         for stack in &self.stacks {
             let stays = |address: &ResourceAddress| {
                 !stack.plan().steps().any(|step| step.id == address && step.removes())
@@ -112,15 +121,14 @@ impl RunPlan<'_> {
                 for owner in updating.iter().filter(|owner| owner.key().region == stack.key().region) {
                     for (source, _) in capture.sources(owner.record()) {
                         let step = owner.plan().applies.iter().filter(updates).find(|step| step.id == source);
-                        let places = (
-                            ResourceInRun { key: stack.key(), id: address },
-                            ResourceInRun { key: owner.key(), id: source },
-                        );
-                        found.extend(step.map(|step| (places.0, places.1, step)));
+                        if let Some(step) = step {
+                            let snapshot = ResourceInRun { key: stack.key(), id: address };
+                            outdated.push((snapshot, ResourceInRun { key: owner.key(), id: source }, step));
+                        }
                     }
                 }
             }
         }
-        found
+        outdated
     }
 }

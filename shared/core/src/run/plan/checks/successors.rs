@@ -1,5 +1,9 @@
-//! A store that is renamed, and not moved, looks like two resources: one that leaves, and a new one. If the first is retained,
-//! nothing is deleted, but the app runs on an empty store. The two need not change in one run, so their users count too.
+//! Detects that a run would switch an app from a *store* (a resource with data, such as a table) to an empty one.
+//!
+//! A store that is renamed without a move looks like two resources: one that leaves, and a new one, its *successor*.
+//! If the old store is retained, nothing is deleted, but the app runs on an empty store. The check for data loss
+//! needs to know that. The two stores may be created and removed in different runs, so changes of the resources that
+//! use them are examined too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +23,7 @@ use crate::stack_plan::rollback::resources::published_resources;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Origin, Record, ResourceState};
 
-/// The records of the stacks outside of a run from which its stacks stop to read a value.
+/// The records of the stacks outside of the run whose values a stack of the run stops using.
 pub(crate) type FormerProducers = BTreeMap<RecordKey, Record>;
 
 /// A store that the app has not used yet.
@@ -32,9 +36,9 @@ impl RunPlan<'_> {
     /// Sets [`Step::has_empty_successor`].
     pub(crate) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
         let outside = former_producers.values().flat_map(stores).map(|(_, store)| store);
-        let given_up: Vec<&ResourceState> = outside.filter(|store| self.stops_using(store)).collect();
+        let abandoned: Vec<&ResourceState> = outside.filter(|store| self.stops_using(store)).collect();
         let mut deletes = self.stacks.iter().flat_map(|stack| &stack.plan().deletes);
-        if given_up.is_empty() && !deletes.any(leaves_store_in_aws) {
+        if abandoned.is_empty() && !deletes.any(leaves_store_in_aws) {
             return;
         }
         let new_stores: Vec<NewStore> = self.stacks.iter().flat_map(|stack| self.new_stores(stack)).collect();
@@ -51,8 +55,8 @@ impl RunPlan<'_> {
                 step.has_empty_successor = has_successor(&step.type_name) && !unpublished.contains(&step.id);
             }
 
-            // A store outside of the run has no step, so the first of its users stands for it.
-            for store in given_up.iter().filter(|store| has_successor(store.type_name())) {
+            // A store outside of the run has no step, so the step of its first user gets the mark.
+            for store in abandoned.iter().filter(|store| has_successor(store.type_name())) {
                 let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
                 if let Some(user) = steps.find(|step| has_used(step, store)) {
                     user.has_empty_successor = true;
@@ -96,7 +100,7 @@ impl RunPlan<'_> {
             && self.stacks.iter().all(|stack| stack.users_of(store).next().is_none())
     }
 
-    /// Whether no resource of the run is going to use a store.
+    /// Whether no resource of the run will use a store after the run.
     fn stops_using(&self, store: &ResourceState) -> bool {
         let changes_all_users = |stack: &StackPlan| {
             stack.users_of(store).all(|id| stack.plan().steps().any(|step| step.id == id))
@@ -118,20 +122,20 @@ impl NewStore {
 }
 
 impl Deployment {
-    /// Returns the stacks from which this one stops to read a value.
+    /// Returns the stacks of which this stack stops using a value.
     pub(crate) fn former_producers(&self) -> BTreeSet<RecordKey> {
-        let mut ending = Reads::default();
+        let mut dropped_reads = Reads::default();
         for (_, record) in self.stack.records() {
             let reads = Reads::from_record(record).unwrap_or_default();
-            ending.imports.extend(reads.imports);
-            ending.output_reads.extend(reads.output_reads);
+            dropped_reads.imports.extend(reads.imports);
+            dropped_reads.output_reads.extend(reads.output_reads);
         }
 
         for part in self.planned.parts.values() {
-            ending.imports.retain(|import| !part.reads.imports.contains(import));
-            ending.output_reads.retain(|read| !part.reads.output_reads.contains(read));
+            dropped_reads.imports.retain(|import| !part.reads.imports.contains(import));
+            dropped_reads.output_reads.retain(|read| !part.reads.output_reads.contains(read));
         }
-        Edge::from_reads(self.stack.key(), &ending).into_iter().map(|edge| edge.producer).collect()
+        Edge::from_reads(self.stack.key(), &dropped_reads).into_iter().map(|edge| edge.producer).collect()
     }
 }
 
@@ -150,7 +154,8 @@ impl StackPlan {
         leaving.filter(|step| step.has_empty_successor).map(warning).collect()
     }
 
-    /// Returns the stage, if it is known. A stack that leaves is not in the assembly, so only its record may tell.
+    /// Returns the CDK stage of the stack, if it is known. A stack that leaves the app is not in the assembly, so its
+    /// record is used.
     fn stage(&self) -> Option<String> {
         if self.reason().leaves() {
             return Some(self.record().deploy()?.app?.stage);
@@ -170,11 +175,12 @@ impl StackPlan {
             .map(|(id, _)| id)
     }
 
-    /// Returns the resources that the stack has created, and that no successful deploy has had.
+    /// Returns the resources that only failed deploys have created.
     fn unpublished_ids(&self) -> BTreeSet<ResourceAddress> {
         let record = self.record();
         let published = published_resources(record).unwrap_or_default();
-        // The records of other tools and of early versions of cdkd do not tell.
+        // The records of other tools and of early versions of cdkd do not say which resources a successful deploy
+        // had.
         if published.is_empty() && !record.is_new() {
             return BTreeSet::new();
         }
@@ -203,7 +209,8 @@ fn has_used(step: &Step, store: &ResourceState) -> bool {
     step.before.as_ref().is_some_and(|state| uses(state.type_name(), state.properties(), store))
 }
 
-/// Whether a resource is told of a store in order to work with its data. Policies and alarms also name stores that nobody uses.
+/// Whether a resource refers to a store in order to work with its data. Policies and alarms are excluded, because
+/// they also refer to stores that nobody uses.
 fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> bool {
     let facts = facts(type_name);
     let only_accompanies = facts.identity.is_attachment

@@ -1,4 +1,8 @@
-//! Finds what is shown beside the steps of a plan: outputs, exports, and the settings of the stack and its resources.
+//! Collects what the plan of a stack shows besides its resource steps.
+//!
+//! That is the changes of outputs, exports, stack settings (such as tags and termination protection) and deletion
+//! policies, and the values that make a step uncertain. `RunPlan::views` passes the result to the code that lays out
+//! the plan.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +23,7 @@ use crate::timestamp::Timestamp;
 use crate::value::Node;
 
 impl UnplannedStack {
-    /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
-    /// exports, by the name of the export.
+    /// Returns all that is shown beside the steps of a plan. `consumers` has the importing stacks, by export name.
     pub fn view_context(
         &self,
         planned: &Planned,
@@ -41,20 +44,21 @@ impl UnplannedStack {
             let before = self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
             let outputs = before.outputs();
             let exports = before.importable();
-            let now = |name: &str| part.listing.preview(name);
+            let value_after = |name: &str| part.listing.preview(name);
 
             // An output is shown under its own name. The name under which it is exported is shown among the
             // exports.
-            let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
+            let is_output_name =
+                |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
             let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
             view_context.outputs.extend(
-                names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
-                    view::Published {
+                names.into_iter().filter(|name| is_output_name(name) && !exports.contains_key(*name)).map(
+                    |name| view::Published {
                         name: path.join(name).into(),
                         before: outputs.get(name).cloned(),
-                        after: now(name),
-                    }
-                }),
+                        after: value_after(name),
+                    },
+                ),
             );
 
             let exported = part.listing.export_names().map(String::from);
@@ -72,7 +76,7 @@ impl UnplannedStack {
                     consumers: consumers.get(&name).cloned().unwrap_or_default(),
                     published: view::Published {
                         before: exports.get(&name).cloned(),
-                        after: if is_export { now(&name) } else { None },
+                        after: if is_export { value_after(&name) } else { None },
                         name,
                     },
                 }
@@ -93,21 +97,22 @@ impl UnplannedStack {
             None => &config.notification_arns,
         };
 
-        // A parameter that comes or goes shows in the resources that use it.
+        // A parameter that is added or removed is not listed, because the resources that use it show the change.
         let parameters = plan.parameters.stored();
-        let kept = |own: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
-            own.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
+        let shared_with = |values: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
+            values.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
         };
         let mut before = json!({
             "TerminationProtection": old.termination_protection,
             "Tags": if knows_tags { &old.tags } else { &config.tags },
-            "Parameters": kept(&old.parameters, &parameters),
+            "Parameters": shared_with(&old.parameters, &parameters),
             "NotificationArns": topics,
         });
+
         let mut after = json!({
             "TerminationProtection": config.termination_protection,
             "Tags": config.tags,
-            "Parameters": kept(&parameters, &old.parameters),
+            "Parameters": shared_with(&parameters, &old.parameters),
             "NotificationArns": config.notification_arns,
         });
 
@@ -126,12 +131,13 @@ impl UnplannedStack {
         let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
         let expires_at = config.expires_at(&self.record);
         let earlier = self.earlier_expiry();
-        // Programs read these two words. People are shown the dates of `expiry` in their place.
-        let later = if earlier.is_some() && expires_at != earlier { "later" } else { "yes" };
+
+        // These two words are for programs that read the plan. Users see the dates from `expiry` instead.
+        let expiry_word = if earlier.is_some() && expires_at != earlier { "later" } else { "yes" };
         for (name, old, new) in [
             ("App", json!(app(&old.app)), json!(app(&config.app))),
             ("RollbackTriggers", json!(old.rollback_triggers), json!(config.rollback_triggers(&self.record))),
-            ("Expires", json!(earlier.map(|_| "yes")), json!(expires_at.map(|_| later))),
+            ("Expires", json!(earlier.map(|_| "yes")), json!(expires_at.map(|_| expiry_word))),
             ("Pruned", Value::Null, json!((config.reason == StackReason::Leaving).then_some(true))),
         ] {
             for (settings, value) in [(&mut before, old), (&mut after, new)] {
@@ -161,17 +167,19 @@ impl UnplannedStack {
         })
     }
 
-    /// Returns the properties of the steps that were planned with values which may still change, with these as unknown.
+    /// Returns the worst case of each step that was planned with values that may still change: its properties, with
+    /// those values shown as unknown.
     fn at_worst(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Value> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
-        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let evaluate = |step: &stack_plan::Step| {
             plan.change_likelihoods
                 .get(&step.id)
                 .filter(|likelihood| **likelihood <= ChangeLikelihood::OnReplacement)?;
+
             let mut worst = resources
-                .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(&step.id, known))
+                .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(&step.id, sources))
                 .ok()?
                 .into_preview();
             schema::coerce(&schema::lookup(&step.type_name).unwrap_or_default(), &mut worst);
@@ -180,18 +188,19 @@ impl UnplannedStack {
         plan.applies.iter().filter_map(evaluate).collect()
     }
 
-    /// Returns the values because of which steps are checked or may replace their resources, by the ids of the steps.
+    /// Returns, for each step that is only checked or may replace its resource, the uncertain values that cause this.
     fn uncertain_inputs(&self, plan: &Plan) -> BTreeMap<ResourceAddress, UncertainInputs> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
-        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
-        let of_step = |step: &stack_plan::Step| {
+        let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let inputs_of_step = |step: &stack_plan::Step| {
             let expected_to_stay = *plan.change_likelihoods.get(&step.id)? == ChangeLikelihood::Unexpected;
             let worst = resources
-                .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, known))
+                .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, sources))
                 .ok()?
                 .into_preview();
-            // What is unknown in any case is shown among the changed properties.
+
+            // Values that are unknown in any case are left out, because the changed properties show them.
             let uncertain = &unknown_values(&worst) - &unknown_values(&step.desired);
             let names: Vec<String> = uncertain.into_iter().collect();
             (!names.is_empty()).then(|| (step.id.clone(), UncertainInputs { names, expected_to_stay }))
@@ -200,7 +209,7 @@ impl UnplannedStack {
             .applies
             .iter()
             .filter(|step| step.operation == stack_plan::Operation::Check || step.may_replace);
-        steps.filter_map(of_step).collect()
+        steps.filter_map(inputs_of_step).collect()
     }
 
     /// Returns the text that a property will have after a plan, unless it may still change or has a secret.
@@ -212,9 +221,9 @@ impl UnplannedStack {
     ) -> Option<String> {
         let tree = self.tree().ok()?;
         let resources = PlannedResources::new(&self.record, plan);
-        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let Node::Map(properties) = resources
-            .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(address, known))
+            .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(address, sources))
             .ok()?
         else {
             return None;
@@ -225,7 +234,7 @@ impl UnplannedStack {
     /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
     fn policies(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Vec<Difference>> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
-        let of_step = |step: &stack_plan::Step| {
+        let changes_of_step = |step: &stack_plan::Step| {
             let state = step.before.as_ref()?;
             let (_, resource) = tree.resource(&step.address)?;
             let [before, after] = [
@@ -238,6 +247,6 @@ impl UnplannedStack {
             });
             Some((step.address.clone(), differences(&before, &after)))
         };
-        plan.applies.iter().filter_map(of_step).collect()
+        plan.applies.iter().filter_map(changes_of_step).collect()
     }
 }

@@ -1,4 +1,7 @@
-//! A dry run does not stop at a refusal. It shows the whole plan, with each refusal beside the stack that it is about.
+//! Merges the refusals and warnings of the checks into the plan that a dry run shows.
+//!
+//! A real run fails at the first refusal. A dry run shows the whole plan, with each refusal as a warning beside the
+//! stack that it is about.
 
 use crate::error::{Cause, Code, Error};
 use crate::references::scan;
@@ -34,7 +37,8 @@ impl RunPlan<'_> {
             let mut cause = Cause::from(&constructs.locate(error));
             objections.refusals.push(cause.clone());
 
-            // Hints name the flags of `cdkdctl deploy`, which the command that forgets resources does not have.
+            // Hints are dropped for the command that only stops managing resources, because they name flags of
+            // `cdkdctl deploy`.
             if self.config.action() == Action::Forget {
                 cause.hint = None;
             }
@@ -51,7 +55,8 @@ impl RunPlan<'_> {
     }
 }
 
-/// Returns a hint that names the consumers of all stacks, if the first refusal is about consumers. A client reports only that one.
+/// Returns a hint that names the consumers of all stacks, if the first refusal is about consumers. A client reports
+/// only the first refusal.
 fn hint_for_all_consumers(refusals: &[Refusal]) -> Option<String> {
     let is_about_consumers = |error: &Error| error.code() == Code::StackHasActiveImportsError;
     if !is_about_consumers(&refusals.first()?.error) {

@@ -1,4 +1,7 @@
-//! Keeps the earlier values of what is a secret now out of the documents of a dry run.
+//! Masks secrets in the plan documents of a dry run, which users can read.
+//!
+//! If an app replaces a plain password with a reference to a secret, the state record still has the plain value, and
+//! the plan would show it as the old value.
 
 use indexmap::IndexMap;
 use serde::Serialize;
@@ -9,29 +12,34 @@ use crate::run::documents::plan::PlanDocument;
 use crate::stack_plan::view::{Plaintexts, mask_steps, mask_values};
 use crate::state::field::convert;
 
-/// Masks them in the plan documents of a dry run, which can never be carried out afterwards. Besides their steps, outputs
-/// and imports may repeat a value on record, because an attribute keeps that value until its resource is updated.
+/// Masks the earlier plain values of properties that are secret now. The documents cannot be carried out afterwards.
+///
+/// Outputs and imports are masked as well as steps, because an attribute keeps such a value until its resource is
+/// updated.
 pub fn mask_earlier_secrets(documents: &mut [PlanDocument]) {
     for document in &mut *documents {
         let outputs = document.outputs.iter_mut().flat_map(IndexMap::values_mut);
         mask_values(&document.applies, outputs.map(|output| &mut output.value));
     }
+
     let steps = documents.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
     let plaintexts = mask_steps(&mut steps.collect::<Vec<_>>());
     if plaintexts.is_empty() {
         return;
     }
+
     for document in documents {
         for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {
             plaintexts.mask(&mut output.value);
         }
+
         mask_as_json(&mut document.imports, &plaintexts);
         mask_as_json(&mut document.parameters, &plaintexts);
         mask_as_json(&mut document.lookups, &plaintexts);
     }
 }
 
-/// Masks a part of a document. It is left empty if a mask hits a name in it, which then is no valid one.
+/// Masks a part of a document through its JSON form. If a mask makes a name in it invalid, the part is left empty.
 fn mask_as_json<T: Serialize + DeserializeOwned + Default>(part: &mut T, plaintexts: &Plaintexts) {
     let mut value = json!(part);
     plaintexts.mask(&mut value);

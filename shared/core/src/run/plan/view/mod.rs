@@ -1,4 +1,4 @@
-//! Decides what people and the review function see of the plan of a run.
+//! Decides what users and the administrator's review function see of the plan of a run.
 //!
 //! Single steps are described in [`crate::stack_plan::view`], and [`crate::render`] lays them out. Start with `stacks`.
 

@@ -1,4 +1,8 @@
-//! Shows the plan of a run. Text, Markdown, page, JSON, approval and the review event are all made from these views.
+//! Builds the *view* of each stack in the plan of a run: what users see of it, with secrets masked.
+//!
+//! A view combines the steps of a stack with facts about the whole run, such as moves and affected consumers. The
+//! text, Markdown, HTML and JSON forms of a plan, the approval, and the event for the review function are all made
+//! from these views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,36 +20,39 @@ use crate::stack_plan::view::{
 };
 
 impl Deployment {
-    /// Returns the exports that are shown with their consumers, because they change or go.
+    /// Returns the exports that change or are removed. The plan shows them with their consumers.
     pub(crate) fn shown_exports(&self) -> Vec<ExportName> {
         let difference = self.planned.difference();
         difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect()
     }
 
-    /// Returns the consumers of those exports as `Stack (region)`, by the names of the exports. An error is ignored here, because the
-    /// verdict has it.
+    /// Returns the consumers of the shown exports as `Stack (region)`, by export name. An error of the scan is
+    /// ignored here, because the checks of the plan report it.
     fn consumers(&self, external: &ExternalState<'_>) -> BTreeMap<String, Vec<String>> {
         let key = self.stack.key();
         let names = self.shown_exports();
-        let mut found = BTreeMap::<String, Vec<String>>::new();
+        let mut by_export = BTreeMap::<String, Vec<String>>::new();
         if names.is_empty() {
-            return found;
+            return by_export;
         }
+
         let scanned = scan::consumers(key, Some(&names), external.records.iter().copied());
         for consumer in scanned.unwrap_or_default().consumers {
-            found.entry(consumer.export.into()).or_default().push(consumer.key.to_string());
+            by_export.entry(consumer.export.into()).or_default().push(consumer.key.to_string());
         }
+
         for importer in external.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
             let name = format!("{} in CloudFormation", importer.key);
-            found.entry(importer.export.to_string()).or_default().push(name);
+            by_export.entry(importer.export.to_string()).or_default().push(name);
         }
-        found
+        by_export
     }
 }
 
 impl RunPlan<'_> {
     /// Returns a view of each stack, in their order.
     pub fn views(&self, external: &ExternalState<'_>) -> Vec<StackView> {
+        // The view of one stack may name the resources of others, so all are collected first.
         let mut known = KnownResources::default();
         let mut identifiers = Identifiers::default();
         let mut all_denying = BTreeSet::new();
@@ -54,44 +61,47 @@ impl RunPlan<'_> {
             all_denying.extend(denying(stack.record()));
         }
 
-        let mut of_handlers = view::HandlerValues::default();
+        let mut handler_values = view::HandlerValues::default();
         for stack in &self.stacks {
             identifiers.add(stack.record(), &stack.paths);
-            of_handlers.add(stack.record(), &stack.paths);
+            handler_values.add(stack.record(), &stack.paths);
         }
         for (record, paths) in external.producers {
             identifiers.add(record, paths);
-            of_handlers.add(record, paths);
+            handler_values.add(record, paths);
         }
-        identifiers.add_values(&of_handlers);
+        identifiers.add_values(&handler_values);
 
         let known = Rc::new(known);
         let edges = Edges::on_record(&external.records);
         let stranded = self.stranded_snapshots();
         let mut views = Vec::new();
         for stack in &self.stacks {
-            let mut shown = match &stack.work {
+            let mut context = match &stack.work {
                 Work::Deploy(deployment) => self.deployment_view_context(deployment, external),
                 Work::Destroy(destruction) => {
                     ViewContext { account: Some(destruction.account.to_string()), ..ViewContext::default() }
                 }
             };
-            shown.paths.clone_from(&stack.paths);
-            shown.known = Rc::clone(&known);
-            shown.denying.clone_from(&all_denying);
-            shown.goes_back = self.config.action() == Action::Rollback;
-            shown.follows = stack.reason() == StackReason::Follower;
-            shown.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
-            shown.hotfixes = external.hotfixes.get(stack.key()).cloned().unwrap_or_default();
-            shown.readers = self.affected_readers(stack, external);
+
+            context.paths.clone_from(&stack.paths);
+            context.known = Rc::clone(&known);
+            context.denying.clone_from(&all_denying);
+            context.goes_back = self.config.action() == Action::Rollback;
+            context.follows = stack.reason() == StackReason::Follower;
+            context.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
+            context.hotfixes = external.hotfixes.get(stack.key()).cloned().unwrap_or_default();
+            context.readers = self.affected_readers(stack, external);
             if stack.reason().leaves() {
-                shown.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
+                context.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
             }
-            let mut view = view::view(stack.plan(), &shown);
-            // Even a stack without resources gets a record, or loses it.
+
+            let mut view = view::view(stack.plan(), &context);
+            // Creating or removing a stack is a change, even if the stack has no resources.
             let is_created = stack.deployment().is_some_and(|deployment| {
                 deployment.stack.record.is_new() && deployment.stack.stack.inputs.config.adopted.is_none()
             });
+
             view.changes |= is_created || stack.reason().leaves();
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
             view.warnings.extend(warnings_of(&stranded, stack.key()));
@@ -101,14 +111,16 @@ impl RunPlan<'_> {
             }
             views.push(view);
         }
+
         view::count_reused_assets(
             &mut views,
             self.stacks.iter().map(|stack| (&stack.key().region, stack.record())),
         );
         view::name_imports(&mut views);
         view::mask_secrets(&mut views);
+
         for view in &mut views {
-            of_handlers.hide_credentials(view);
+            handler_values.hide_credentials(view);
             identifiers.list_in(view);
         }
         views
@@ -137,10 +149,10 @@ impl RunPlan<'_> {
     /// Returns a move with the construct paths of its two ends.
     fn shown_move(&self, moved: &Move) -> MoveView {
         let mut shown = moved.shown();
-        for (place, end) in [(&mut shown.from, &moved.from), (&mut shown.to, &moved.to)] {
+        for (end_view, end) in [(&mut shown.from, &moved.from), (&mut shown.to, &moved.to)] {
             let key = RecordKey::new(end.stack.clone(), moved.region.clone());
             let stack = self.stacks.iter().find(|stack| *stack.key() == key);
-            place.path = stack.and_then(|stack| stack.paths.get(end.logical_id.as_str())).cloned();
+            end_view.path = stack.and_then(|stack| stack.paths.get(end.logical_id.as_str())).cloned();
         }
         shown
     }

@@ -1,5 +1,8 @@
-//! With `onExportChange: follow`, the consumers of a run's stacks become stacks of the run too, with their revisions.
-//! So they are locked, ordered and planned like all others. Those that hold no old value are left alone.
+//! Finds out which stacks *follow* a run, and which of them need a deploy.
+//!
+//! With `onExportChange: follow`, the consumers of a run's exports and outputs join the run with their stored
+//! templates, so that they get the new values. They are locked, ordered and planned like all other stacks. A follower
+//! that uses no outdated value is not deployed after all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +20,14 @@ use crate::safeguard::Safeguard;
 use crate::state::{CfnImport, Import, OutputRead};
 use crate::state::{Provenance, Record};
 
-/// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
+/// Maps each stack to the stacks whose values it uses, according to its record. A nested stack is treated as its
+/// root.
 #[derive(Clone, Debug, Default)]
 pub struct Producers(pub BTreeMap<RecordKey, BTreeSet<RecordKey>>);
 
 impl Producers {
-    /// Adds the records of stacks. Those that cannot be read are ignored, because the scan for consumers refuses what they might
-    /// forbid. `selected` are the stacks of the run, which may export a name for the first time.
+    /// Adds the records of stacks. Unreadable records are ignored, because the scan for consumers refuses any delete
+    /// that they might forbid. `selected` are the stacks of the run, which may export a name for the first time.
     pub fn add<'r>(
         &mut self,
         records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
@@ -37,11 +41,13 @@ impl Producers {
                 exporters.entry((&key.region, name)).or_default().push((*key).clone());
             }
         }
+
         for stack in selected {
             for name in &stack.exports {
                 exporters.entry((&stack.region, name)).or_default().push(stack.key());
             }
         }
+
         for (key, reads) in
             records.iter().filter_map(|(key, record)| Some((*key, record.reads.as_ref().ok()?)))
         {
@@ -52,8 +58,7 @@ impl Producers {
             let chains = reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
             let sources = sources.chain(chains.map(|stack| (stack.as_str(), key.region.as_str())));
             let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
-            // An export may have moved since it was imported, so whoever has its name now counts as a
-            // producer too.
+            // An export may have moved since it was imported, so the stack that has it now is a producer too.
             let names = reads.imports.iter().map(Import::export);
             let names = names.chain(reads.cfn_imports.iter().map(CfnImport::export));
             let owners = names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
@@ -79,17 +84,18 @@ impl Producers {
     }
 }
 
-/// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
-/// `record` has the resource states of nested stacks.
+/// Returns a resource of the revision that a failed destroy or deploy has deleted. A redeploy would create it again,
+/// so such a stack does not follow. `record` includes the resources of nested stacks.
 pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
-    // A moved resource goes back, and accepted drift is meant to be reverted.
+    // In these two cases a resource may be missing: a moved resource goes back, and accepted drift is meant to be
+    // reverted.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;
     }
     let templates =
         revision.templates.iter().filter(|(path, _)| path.is_empty() || record.view(path).is_some());
-    let mut ids =
-        templates.flat_map(|(path, template)| required_resources(template).map(|own| path.join(own)));
+    let mut ids = templates
+        .flat_map(|(path, template)| required_resources(template).map(|logical_id| path.join(logical_id)));
     ids.find(|id| record.view(id).is_none())
 }
 
@@ -117,7 +123,8 @@ impl UnplannedStack {
         listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(import.export()))
     }
 
-    /// Whether the stack holds only the values that the plan imports and reads, and has them from the same stacks.
+    /// Whether the recorded values of the stack's imports and output reads are those of the plan, and come from the
+    /// same stacks.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
         self.records().all(|(path, record)| {
             let (Ok(before), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
@@ -127,15 +134,20 @@ impl UnplannedStack {
             if outputs.any(|(read, value)| before.read_values.get(read) != Some(value)) {
                 return false;
             }
+
             part.reads.imports.iter().all(|import| {
                 let name = import.export();
-                let now = part.reads.holds.get(name).and_then(|values| values.first());
+                let planned_value = part.reads.holds.get(name).and_then(|values| values.first());
                 let is_current = |held: &Provenance| {
-                    now.is_some_and(|now| {
-                        held.value == now.value
-                            && held.resources.keys().all(|resource| now.resources.contains_key(resource))
+                    planned_value.is_some_and(|planned_value| {
+                        held.value == planned_value.value
+                            && held
+                                .resources
+                                .keys()
+                                .all(|resource| planned_value.resources.contains_key(resource))
                     })
                 };
+
                 (before.imports.contains(import)
                     || before.cfn_imports.iter().any(|import| import.export_name == *name))
                     && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))

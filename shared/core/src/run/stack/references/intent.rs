@@ -1,8 +1,10 @@
-//! A run writes its intent towards other stacks into its own records before it looks at theirs.
+//! Records the *intent* of a run: the imports that a stack is about to use, and the exports that it is about to add
+//! or remove. This keeps concurrent runs on different stacks from breaking each other's references.
 //!
-//! A consumer records what it imports, and then looks at the producer a second time. A producer withdraws
-//! what it takes away, and then scans for consumers. So one of the two always sees the other. A refusal
-//! leaves the records as they were found. See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
+//! Each run writes its intent into its own state records before it reads those of other stacks (the *handshake*). A
+//! consumer records an import, and then reads the producer again. A producer marks an export as withdrawn, and then
+//! scans for consumers. So one of the two always sees the other. A refused run restores its records. See
+//! `docs/contributing/decisions/references.md#record-the-intent-then-read`.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +50,8 @@ impl Planned {
             export_state::withdraw(record, names.iter());
         }
         if !stored {
-            // This run creates the stack. If nothing comes of it, no record must be left (requirement E28).
+            // This run creates the stack. The note ensures that the record is deleted if the run creates nothing
+            // (requirement E28).
             note_deploy(&mut records.record, false, stack_id);
         }
     }
@@ -83,7 +86,8 @@ pub fn destroy_intent(
         records.values().flat_map(|record| record.resource_states().chain(record.pending_resources()));
     if states.any(|(_, state)| exposure.covers(state)) {
         let record = StackRecords::new(key, records.clone()).record;
-        // A destroy that cannot be planned deletes nothing, and says why in its own step.
+
+        // If the destroy cannot be planned, it deletes nothing, and a later step reports the error.
         let mut deletes =
             stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
         exposure.mark(&mut deletes);
@@ -114,9 +118,9 @@ pub fn roll_back(
     for (path, record) in records.own_mut() {
         let found = found.get(path);
         export_state::roll_back_intent(record, found, begun.withdrawn(path));
-        let own = record_imports(record, &Reads::default(), Save::AsFound { found });
+        let action = record_imports(record, &Reads::default(), Save::AsFound { found });
         if path.is_root() {
-            record_action = own;
+            record_action = action;
         }
     }
     record_action

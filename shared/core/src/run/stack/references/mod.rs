@@ -1,6 +1,12 @@
-//! What the deploy of a stack means for the stacks that use its values, and for those whose values it uses.
+//! What the deploy of a stack means for the stacks that use its exports and outputs, and for those whose values it
+//! uses.
 //!
-//! How records list imports and exports is decided in [`crate::references`]. Start with [`intent`].
+//! - [`intent`] keeps concurrent runs from breaking a reference. Start there.
+//! - [`followers`] redeploys the consumers of changed values.
+//! - [`retired_exports`] keeps a removed export for the stacks that still import it.
+//! - [`proxy_stack`] provides exports to stacks that CloudFormation manages.
+//!
+//! [`crate::references`] defines how records list imports and exports.
 
 pub mod followers;
 pub mod intent;

@@ -1,4 +1,8 @@
-//! Warns of a deploy that takes away what [stacks of CloudFormation read](crate::references::foreign_readers) from a proxy stack.
+//! Warns if a deploy removes or invalidates an output that [CloudFormation stacks may
+//! read](crate::references::foreign_readers).
+//!
+//! They read it from the *proxy stack*, a CloudFormation stack in which cdkd mirrors the outputs of its own stack.
+//! cdkd can neither list nor update these readers, so the plan can only warn.
 
 use super::proxy_stack::is_secret;
 use crate::address::StackPath;
@@ -10,28 +14,28 @@ use crate::stack_plan::Plan;
 use crate::state::ProxySettings;
 
 impl UnplannedStack {
-    /// Returns one warning for each such output. `listing` is what the root stack will publish, and `settings` are those of its proxy
-    /// stack after the deploy.
+    /// Returns one warning for each affected output. `listing` has the outputs of the root stack after the deploy,
+    /// and `settings` are those of its proxy stack.
     pub(super) fn warnings_about_read_outputs(
         &self,
         plan: &Plan,
         listing: &OutputEntries,
         settings: ProxySettings,
     ) -> Result<Vec<String>> {
-        let read = self.record.proxy_outputs();
-        if read.is_empty() {
+        let shared_outputs = self.record.proxy_outputs();
+        if shared_outputs.is_empty() {
             return Ok(Vec::new());
         }
         let tree = self.tree()?;
         let root = tree.stack(&StackPath::ROOT)?;
         let references = listing.references(&root.template.output_references(&root.conditions));
         let deleted = DeletedResources::from_deletes(plan.steps(), &self.record);
-        let doubtful = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
-        let at_risk = DeletedResources::from_steps(doubtful, &self.record);
+        let may_be_replaced = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
+        let at_risk = DeletedResources::from_steps(may_be_replaced, &self.record);
 
         let mut warnings = Vec::new();
-        for (name, value) in self.record.outputs().iter().filter(|(name, _)| read.contains(*name)) {
-            let named = |resources: &DeletedResources| {
+        for (name, value) in self.record.outputs().iter().filter(|(name, _)| shared_outputs.contains(*name)) {
+            let referenced_in = |resources: &DeletedResources| {
                 resources.named(value, None, references.named_by(name)).cloned()
             };
             let outcome = match listing.entries.get(name) {
@@ -40,12 +44,13 @@ impl UnplannedStack {
                 Some(entry) if is_secret(entry) || !settings.exports => {
                     "is no longer shared with CloudFormation".to_owned()
                 }
-                Some(_) => match (named(&deleted), named(&at_risk)) {
+                Some(_) => match (referenced_in(&deleted), referenced_in(&at_risk)) {
                     (Some(id), _) => format!("refers to `{id}`, which is replaced or deleted"),
                     (None, Some(id)) => format!("refers to `{id}`, which may be replaced"),
                     (None, None) => continue,
                 },
             };
+
             warnings.push(format!(
                 "the output `{name}` of {} {outcome}; CloudFormation stacks may read it, and keep the old value until \
                  you update them",

@@ -1,4 +1,8 @@
 //! Plans what a deploy does with the [proxy stack](crate::references::proxy) of a stack.
+//!
+//! CloudFormation cannot see the exports and imports of a stack that cdkd manages. So cdkd can mirror them in a
+//! *proxy stack*, a CloudFormation stack without real resources. Secrets are never mirrored. This is the last part of
+//! planning a stack.
 
 use crate::error::{Code, Error, Result};
 use crate::name::ExportName;
@@ -17,24 +21,28 @@ pub(super) fn is_secret(entry: &OutputEntry) -> bool {
 }
 
 impl UnplannedStack {
-    /// Adds the plan of the proxy stack, with warnings about what stays out of it.
+    /// Adds the plan of the proxy stack, with warnings about the values that it cannot have.
     pub(crate) fn plan_proxy(&self, template: &Template, planned: &mut Planned) -> Result<()> {
         let key = self.key();
         let on_record = self.record.proxy();
-        // The record also has what a deploy has asked for that has failed.
+        // The deployed revision takes priority, because the record also has the settings of failed deploys.
         let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(on_record))?;
         if !on_record.or(settings).has_any() {
             return Ok(());
         }
+
         let Some(root) = planned.parts.get("") else { return Ok(()) };
         let mut kept = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
         if let Some(name) = kept.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
             return Err(secret_in_use(&key.to_string(), name));
         }
+
         let exported =
             self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
         let mut difference = planned.difference();
-        // A resource that is created again may get the name that it had. Its export then stays as it is, which CloudFormation allows.
+
+        // A resource that is created again may get its earlier name. Its export then stays unchanged, which
+        // CloudFormation allows.
         let dangling = self.dangling_exports();
         difference.changed.retain(|name| !dangling.contains(name));
         let plan = ProxyPlan::new(
@@ -51,13 +59,13 @@ impl UnplannedStack {
                 "CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret; if they need \
                  it, export the ARN of the secret instead")
         }));
-        let of_readers = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
-        planned.plan.warnings.extend(of_readers);
+        let reader_warnings = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
+        planned.plan.warnings.extend(reader_warnings);
         planned.plan.proxy = Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..plan });
         Ok(())
     }
 
-    /// Returns the exports that name resources which somebody has deleted.
+    /// Returns the exports that refer to resources which were deleted outside of cdkd.
     fn dangling_exports(&self) -> Vec<ExportName> {
         let states = self.record.resource_states().chain(self.record.pending_resources());
         let existing = states.map(|(_, state)| fingerprint(state)).collect();
@@ -73,9 +81,10 @@ impl Planned {
         let is_exported = |name: &ExportName| {
             self.parts.values().any(|part| part.listing.export_names().any(|export| export == name))
         };
-        let of_others =
+        let dropped_by_others =
             dropped.iter().filter(|(owner, _)| owner.region == key.region && lock_of(owner) != *key);
-        proxy.arriving = of_others.map(|(_, name)| name.clone()).filter(|name| is_exported(name)).collect();
+        proxy.arriving =
+            dropped_by_others.map(|(_, name)| name.clone()).filter(|name| is_exported(name)).collect();
     }
 }
 

@@ -1,8 +1,11 @@
-//! An export in use can be retired: the template no longer has it, but it stays on record for the stacks that import it, with the
-//! resources that it names. No other stack may begin to import it.
+//! *Retires* an export that has left the template while other stacks still import it, instead of refusing the deploy.
 //!
-//! A retired export is protected like any other. The first deploy that finds no importer withdraws it, and scans again before it
-//! deletes anything. So safety does not depend on the refusal of new importers.
+//! A retired export stays in the state record for its importers, and the resources that it refers to stay deployed.
+//! No other stack may begin to import it. [`decide`] chooses the exports, and planning takes their resources out of
+//! the deletes.
+//!
+//! A retired export is protected like any other. The first deploy that finds no importer withdraws it, and scans for
+//! importers again before it deletes anything. So safety does not depend on refusing new importers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +35,8 @@ pub struct Candidate {
     key: RecordKey,
     /// The names that its templates import.
     imports: BTreeSet<ExportName>,
-    /// Whether a delete of it keeps failing. That resource may use any of its earlier imports.
+    /// Whether the delete of one of its resources keeps failing. That resource may use any earlier import of the
+    /// stack.
     has_stuck_delete: bool,
     /// The stacks of cdkd that have these exports on record as imports.
     pub consumers: Vec<Consumer>,
@@ -66,7 +70,7 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
     let mut retired = vec![BTreeMap::new(); stacks.len()];
     // The loop ends, because a round can only add retirements.
     loop {
-        let gives_up = |consumer: &&Consumer| {
+        let drops_import = |consumer: &&Consumer| {
             stacks.iter().zip(&retired).any(|(stack, retired)| {
                 stack.key == lock_of(&consumer.key)
                     && retired.is_empty()
@@ -74,16 +78,18 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
                     && !stack.imports.contains(&consumer.export)
             })
         };
-        let of = |stack: &Candidate| {
+
+        let exports_in_use = |stack: &Candidate| {
             let mut exports: BTreeMap<ExportName, Vec<String>> = BTreeMap::new();
             for consumer in
-                stack.consumers.iter().filter(|consumer| !gives_up(consumer)).chain(&stack.importers)
+                stack.consumers.iter().filter(|consumer| !drops_import(consumer)).chain(&stack.importers)
             {
                 exports.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
             }
             exports
         };
-        let next: Vec<_> = stacks.iter().map(of).collect();
+
+        let next: Vec<_> = stacks.iter().map(exports_in_use).collect();
         if next == retired {
             return retired;
         }
@@ -91,30 +97,33 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
     }
 }
 
-/// Returns a record as a plan sees it that leaves these exports alone.
+/// Returns a record without the `retired` exports, so that a plan does not see them as removed.
 pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n ExportName>) -> Record {
     export_state::withdraw(&mut record, retired);
     record
 }
 
-/// Takes the resources that retired exports name out of the steps of a clean-up, and returns their ids. All that would be deleted
-/// before or after them stays too: a subnet needs its VPC, and is of no use without its route table.
+/// Removes the steps for the `named` resources from `deletes`, and returns the ids of all removed steps. Steps that
+/// are connected to them by dependencies, in either direction, are removed too: a subnet needs its VPC, and is of no
+/// use without its route table.
 pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
     let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
     let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
         deletes.iter().filter(removes).map(|step| (&step.id, Vec::new())).collect();
     for step in deletes.iter().filter(removes) {
         for need in &step.needs {
-            let Some(of_need) = neighbours.get_mut(&need) else { continue };
-            of_need.push(&step.id);
+            let Some(neighbours_of_need) = neighbours.get_mut(&need) else { continue };
+            neighbours_of_need.push(&step.id);
             neighbours.entry(&step.id).or_default().push(need);
         }
     }
+
     let first =
         deletes.iter().filter(removes).filter(|step| named.contains(&step.address)).map(|step| &step.id);
     let kept = reachable(first, |id| neighbours.get(id).cloned().unwrap_or_default());
     let kept: Vec<ResourceAddress> = kept.into_iter().cloned().collect();
     deletes.retain(|step| !kept.contains(&step.id));
+
     // The remaining steps must not wait for steps that will never run.
     for step in deletes {
         step.needs.retain(|need| !kept.contains(need));
@@ -122,7 +131,8 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<R
     kept
 }
 
-/// Takes what a plan has kept out of the steps of its clean-up. Updates may have removed the dependencies for which it was kept.
+/// Removes from `deletes` the resources that the plan has kept for retired exports. They are not computed again,
+/// because updates may have removed the dependencies for which they were kept.
 pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     if plan.retired.is_empty() {
         return;
@@ -141,14 +151,14 @@ impl UnplannedStack {
         let is_unwanted =
             |address: &ResourceAddress| self.tree().is_ok_and(|tree| !is_wanted_in(&tree, address));
 
-        let has_one = self.record.pending_resources().any(|recorded| has_failed(&recorded))
+        let has_failed_delete = self.record.pending_resources().any(|recorded| has_failed(&recorded))
             || self.record.resource_states().filter(has_failed).any(|(address, _)| is_unwanted(address));
-        // A stack that leaves gives such a resource up.
-        has_one && !self.reason().leaves()
+        // A stack that is removed abandons such a resource.
+        has_failed_delete && !self.reason().leaves()
     }
 
-    /// Returns the names that the stack imports only for a resource whose delete keeps failing. Their producers retire them without
-    /// being asked to, because they would otherwise fail in each deploy.
+    /// Returns the exports that the stack imports only for a resource whose delete keeps failing. Their producers
+    /// retire them without being asked to, because every deploy of a producer would fail otherwise.
     pub fn imports_of_leftovers(&self) -> BTreeSet<ExportName> {
         if !self.has_stuck_delete() {
             return BTreeSet::new();
@@ -162,7 +172,7 @@ impl UnplannedStack {
         imports.map(|import| import.export().clone()).filter(|name| !wanted.contains_key(name)).collect()
     }
 
-    /// Takes what the exports to retire need out of a plan.
+    /// Removes the deletes of the resources that the retired exports need from a plan.
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError` for an export that cannot stay as it is.
@@ -173,17 +183,17 @@ impl UnplannedStack {
         }
 
         let all = DeletedResources::all(&self.record);
-        // A resource that has left is protected in its new stack.
+        // A resource that has moved away is protected in its new stack.
         let has_left = |address: &ResourceAddress| {
             self.record.departures().iter().any(|(left, _)| left.address() == address)
         };
 
         for (path, record) in self.records() {
-            let known = record.origins();
+            let recorded_origins = record.origins();
             let record = before(record);
             for (name, importers) in &self.retire {
                 let Some(value) = record.export(name) else { continue };
-                let provenance = origins::find(known, name, &value)
+                let provenance = origins::find(recorded_origins, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
                 let named = provenance
                     .into_iter()
@@ -223,9 +233,9 @@ impl UnplannedStack {
         }
 
         let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
-        let to_forget = tree
-            .stacks()
-            .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| path.join(own.as_str())));
+        let to_forget = tree.stacks().flat_map(|(path, stack)| {
+            forgotten(&stack.template).map(move |logical_id| path.join(logical_id.as_str()))
+        });
         if let Some(address) = to_forget.into_iter().find(|address| kept.contains(address)) {
             let message = format!(
                 "cdkd cannot stop managing `{address}` of {key}, because an export still refers to it. That export was removed \
@@ -245,13 +255,14 @@ impl UnplannedStack {
         Ok(())
     }
 
-    /// Returns where the exports seem to come from whose records do not say so.
+    /// Infers the resources behind each export whose record does not list them.
     pub(crate) fn inferred_origins(&self) -> Provenances {
         let mut inferred = Provenances::new();
         let records: Vec<_> = self.records().filter(|(_, record)| origins::lacks_any(record)).collect();
         if records.is_empty() {
             return inferred;
         }
+
         let all = DeletedResources::all(&self.record);
         for (path, record) in records {
             let record = before(record);
@@ -266,7 +277,7 @@ impl UnplannedStack {
         inferred
     }
 
-    /// Returns the ids of the resources that an export of the stack at `path` names, or may name.
+    /// Returns the resources that an export of the stack at `path` refers to, or may refer to.
     fn named_by(
         &self,
         path: &StackPath,
@@ -281,29 +292,33 @@ impl UnplannedStack {
         let Some(deployed) = self.deployed.templates.get(path) else {
             return ids;
         };
-        // A record says neither which output was exported, nor which conditions held.
+
+        // A record says neither which output was exported, nor which conditions were true. So all outputs with the
+        // same value are used, once with all conditions true and once with all false.
         for holds in [true, false] {
             let conditions: IndexMap<_, _> =
                 deployed.conditions.keys().map(|name| (name.clone(), holds)).collect();
-            let twins = deployed
+            let equal_outputs = deployed
                 .output_references(&conditions)
                 .into_iter()
                 .filter(|(key, _)| outputs.get(*key) == Some(value));
-            ids.extend(twins.flat_map(|(_, named)| named).map(|logical_id| path.join(logical_id)));
+            ids.extend(equal_outputs.flat_map(|(_, named)| named).map(|logical_id| path.join(logical_id)));
         }
         ids
     }
 
-    /// Refuses imports of retired exports that are not on record.
+    /// Refuses new imports of retired exports.
     pub(crate) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
-        let is_known = |name: &ExportName| {
+        let is_recorded = |name: &ExportName| {
             self.records().filter_map(|(_, record)| Reads::from_record(record).ok()).any(|reads| {
                 reads.imports.iter().any(|import| import.export() == name)
                     || reads.cfn_imports.iter().any(|import| import.export() == name)
             })
         };
-        let new =
-            imported.exports.iter().filter(|(name, _)| imported.retired.contains(*name) && !is_known(name));
+        let new = imported
+            .exports
+            .iter()
+            .filter(|(name, _)| imported.retired.contains(*name) && !is_recorded(name));
         let errors = new.map(|(name, found)| {
             let key = self.key();
             let producer = &found.producer;
