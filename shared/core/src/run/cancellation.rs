@@ -1,5 +1,8 @@
-//! A person cancels a deploy with an object in the uploads bucket, where whoever may deploy can write. The steps of the run look for
-//! it, and fail with `Cancelled`. That is rolled back like any other failure. `docs/guides/incidents.md` says what people see.
+//! How a running deploy is cancelled.
+//!
+//! The user writes a marker object into the uploads bucket, to which everyone who may deploy can write. The steps of
+//! the run poll for the marker, and fail with `Cancelled`. That failure is rolled back like any other.
+//! `docs/guides/incidents.md` says what users see.
 
 use std::time::Duration;
 
@@ -8,10 +11,11 @@ use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::timestamp::Timestamp;
 
-/// The time between two looks. A step that follows the lock of its stack so closely does not look at all.
+/// The time between two polls for the marker. A step that starts sooner than this after its stack was locked does not
+/// poll.
 pub const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The detail of an error that says when the apply has noticed the cancellation. The calls from before then are given up.
+/// The error detail that says when the apply noticed the cancellation. Calls that were sent earlier are abandoned.
 const NOTICED_AT: &str = "cancelledAt";
 
 /// The folder of the markers in the uploads bucket.
@@ -27,12 +31,12 @@ pub fn error() -> Error {
     Error::new(Code::Cancelled, "somebody has cancelled the deploy")
 }
 
-/// Notes on the error of an apply that its rollback does not wait for the calls which were made before this time.
+/// Adds to the error of an apply when the cancellation was noticed. The rollback does not wait for earlier calls.
 pub(crate) fn with_time(error: Error, noticed_at: Timestamp) -> Error {
     error.detail(NOTICED_AT, noticed_at.as_millis())
 }
 
-/// Returns the time of [`with_time`].
+/// Returns the time that [`with_time`] has added to an error.
 pub(crate) fn time_of(error: &Error) -> Option<Timestamp> {
     error.details().get(NOTICED_AT)?.as_i64().map(Timestamp::from_millis)
 }
@@ -42,8 +46,10 @@ pub fn is_cause_of(error: &Error) -> bool {
     error.code() == Code::Cancelled || time_of(error).is_some()
 }
 
-/// Returns the stacks that a rollback of a cancelled run has to name. There are none unless one has published. Otherwise those
-/// that have not count too, because resources may have moved from or to them.
+/// Returns the stacks to name in the command that rolls back a cancelled run.
+///
+/// The list is empty if no stack has published its changes. Otherwise it has all stacks that were to change, even the
+/// unfinished ones, because resources may have moved from or to them.
 pub fn to_roll_back<'s>(summaries: impl IntoIterator<Item = &'s StackSummary>) -> Vec<RecordKey> {
     let changing: Vec<_> =
         summaries.into_iter().filter(|summary| summary.outcome != Outcome::Unchanged).collect();

@@ -1,5 +1,7 @@
-//! Decides which stacks the schedule warns of, and which it destroys. Nobody sees the plan of such a destroy, so it never takes a
-//! stack from under another one (requirement G14).
+//! Decides what happens to stacks that were deployed with an expiry (`--expire-in`).
+//!
+//! A scheduled *sweep* reads all state records, warns a day before a stack expires, and then starts a destroy. Nobody
+//! reviews the plan of that destroy, so the sweep never destroys a stack that another stack needs (requirement G14).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,14 +16,14 @@ use crate::stack_plan::is_deleted;
 use crate::state::{Deploy, Record};
 use crate::timestamp::Timestamp;
 
-/// How long before its end a stack is warned of, and how often a destroy that has failed is tried again.
+/// How long before the expiry the warning is sent, and how often a failed destroy is retried.
 const DAY: Duration = Duration::from_hours(24);
 /// How many seconds a destroy waits for other runs.
-const WAIT_IN_LINE: u32 = 600;
-/// How many characters the name of its run has.
+const LOCK_WAIT_SECONDS: u32 = 600;
+/// The length of the name of a destroy run.
 const NAME_LENGTH: usize = 31;
 
-/// Returns the stacks whose end is less than a day away.
+/// Returns the stacks that expire in less than a day, or have expired.
 pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey> {
     let is_ending = |(_, record): &&Extract<'r>| {
         record.is_ok_and(|record| record.expires_at.is_some_and(|end| end - DAY <= now))
@@ -29,29 +31,35 @@ pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey>
     records.iter().filter(is_ending).map(|(key, _)| *key).collect()
 }
 
-/// Whether a stack that has been warned of may go, as far as its own record says. A deploy that has left it staged may have been
-/// about to end the expiry.
+/// Whether a stack has expired and its own record allows the destroy. A *staged* deploy, which has not finished
+/// monitoring its alarms, prevents the destroy, because that deploy may have been about to remove the expiry.
 pub fn is_over(deploy: &Deploy, now: Timestamp) -> bool {
     deploy.expiry().is_some_and(|end| end <= now) && !deploy.termination_protection && !deploy.is_staged
 }
 
-/// Returns those of the stacks that are `over` which nothing needs any more. Each group is one run, and has several stacks only if
-/// these need each other in a cycle. A stack that waits for another one goes with a later sweep.
-pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<BTreeSet<RecordKey>> {
+/// Returns the `expired` stacks that no other stack needs, in groups that are each destroyed by one run.
+///
+/// A group has several stacks only if they need each other in a cycle. A stack that another expired stack needs is
+/// destroyed by a later sweep.
+pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<BTreeSet<RecordKey>> {
     let edges = Edges::on_record(records);
     let mut groups = BTreeSet::new();
-    for key in over {
+    for key in expired {
         let mut group = edges.dependents([key]);
+
         // This is also true for the usual case, a stack without any dependents.
         let is_cycle =
-            group.iter().all(|other| over.contains(other) && edges.dependents([other]).contains(key));
+            group.iter().all(|other| expired.contains(other) && edges.dependents([other]).contains(key));
         group.insert(key.clone());
-        // An import may come from a stack under another name than its record says, which only the scan knows.
+
+        // The record of a consumer may name another producer than the one that has the export now. Only a scan finds
+        // such an import.
         let is_imported = |member: &RecordKey| {
-            let found = scan::consumers(member, None, records.iter().copied());
+            let scanned = scan::consumers(member, None, records.iter().copied());
+
             // A scan that fails cannot exclude an importer, so the stack stays.
-            found.map_or(true, |found| {
-                found.consumers.iter().any(|consumer| !group.contains(&lock_of(&consumer.key)))
+            scanned.map_or(true, |scanned| {
+                scanned.consumers.iter().any(|consumer| !group.contains(&lock_of(&consumer.key)))
             })
         };
         if is_cycle && readers::check_complete(key, records).is_ok() && !group.iter().any(is_imported) {
@@ -61,14 +69,14 @@ pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<B
     groups
 }
 
-/// Returns the key of the object which says that people have been warned of the end of a stack. A deploy or a destroy deletes it.
+/// Returns the key of the object that records that the expiry warning was sent. A deploy or a destroy deletes it.
 pub fn warning_marker(key: &RecordKey, prefix: &str, end: Timestamp) -> String {
     format!("{}expiry-{}.json", key.templates(prefix), end.as_millis())
 }
 
-/// Says what keeps an expired stack, as far as the records tell.
+/// Returns why an expired stack is not destroyed, if the records show a reason.
 pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Option<String> {
-    const NAMED: usize = 10;
+    const MAX_LISTED: usize = 10;
 
     let deploy = record.deploy().unwrap_or_default();
     if deploy.termination_protection {
@@ -93,18 +101,18 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
     dependents.remove(key);
 
     let names: Vec<String> = dependents.iter().map(ToString::to_string).collect();
-    (!names.is_empty()).then(|| format!("these stacks need it: {}", abridged(&names, NAMED, ", ")))
+    (!names.is_empty()).then(|| format!("these stacks need it: {}", abridged(&names, MAX_LISTED, ", ")))
 }
 
-/// Returns the name and the input of the run that destroys a group. `end` is when the last of its stacks has expired. All sweeps of a
-/// day give the run the same name, and Step Functions starts it only once.
+/// Returns the name and the input of the run that destroys a group. `end` is the latest expiry in the group. All
+/// sweeps of a day compute the same name, so Step Functions starts the run only once.
 pub fn destroy_of(group: &BTreeSet<RecordKey>, end: Timestamp, now: Timestamp) -> (String, StartDestroy) {
     let regions: BTreeSet<_> = group.iter().map(|key| key.region.to_string()).collect();
     let input = StartDestroy {
         stacks: group.iter().map(|key| key.stack.to_string()).collect(),
         region: if regions.len() == 1 { regions.into_iter().next() } else { None },
         only_if_expired: true,
-        lock_wait_seconds: WAIT_IN_LINE,
+        lock_wait_seconds: LOCK_WAIT_SECONDS,
         started_by: "the schedule".to_owned(),
         ..StartDestroy::default()
     };

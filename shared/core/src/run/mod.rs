@@ -1,6 +1,6 @@
-//! A run is one execution of a state machine of cdkd, such as `cdkd-deploy`, and this folder has what its steps decide.
+//! A run is one execution of a state machine of cdkd, such as `cdkd-deploy`, and this folder has the decisions of its steps.
 //!
-//! Nothing here calls AWS: the functions carry the decisions out, and so does the model checker in `tests/model`. Start with [`steps`].
+//! Nothing here calls AWS: the Lambda functions carry the decisions out, and so does the model checker in `tests/model`. Start with [`steps`].
 //!
 //! Each module uses only those above it in this table:
 //!
@@ -11,14 +11,14 @@
 //! | [`documents`] | the forms of what steps write for each other, for people and for the history |
 //! | [`queue`] | the order in which runs get a stack, and in which the stacks of a run start |
 //! | [`cancellation`] | how a deploy is cancelled |
-//! | [`expiry`] | which stacks the schedule warns of and destroys |
+//! | [`expiry`] | which stacks are destroyed because they have expired |
 //! | [`stack`] | one stack of a run, its plan, and the effects on its imports and exports |
 //! | [`rollback`] | the earlier deploy to which a rollback returns, with its stacks and resources |
 //! | [`moves`] | which resources get another logical id or stack |
-//! | [`selection`] | which stacks a run has, with followers and pruned stacks |
+//! | [`selection`] | which stacks a run has, including those that it only redeploys or removes |
 //! | [`plan`] | the plan of the whole run, what refuses it, and what people see of it |
 //! | `history` | what a run writes into the history |
-//! | [`early`] | what a new stack creates before its producers have ended |
+//! | [`early`] | what a new stack creates while the stacks that it depends on still deploy |
 //! | [`adoption`] | what an adoption reads before its first change |
 //! | [`steps`] | what each action of a function decides |
 //!
@@ -74,7 +74,7 @@ impl RunOperation {
         self.into_str()
     }
 
-    /// Whether the run only examines stacks. It may correct a record, and holds its lock for a moment then.
+    /// Whether the run only examines stacks. It locks a stack only briefly, if it has to correct the record.
     pub const fn only_examines(self) -> bool {
         matches!(self, Self::Scrub | Self::Drift)
     }
@@ -110,9 +110,11 @@ pub struct StackRef {
     pub region: Region,
     /// The token of the run's lock on the stack. There is none in a dry run and before `begin`.
     pub nonce: Option<String>,
-    /// The number of the next object in the journal when the step before has ended. It is only a hint, which saves a round trip.
+    /// The number of the next object in the journal (the log of AWS calls) after the previous step. It is only a hint,
+    /// which saves a round trip.
     pub journal: Option<u64>,
-    /// The revision that the record has named when the stack was locked, until the stack is planned. It is only a hint too.
+    /// The digest of the deployed templates and settings when the stack was locked. It is only a hint too, and is dropped
+    /// once the stack is planned.
     pub revision: Option<Digest>,
     /// The digests of the documents about this stack that were written so far, by the names of the documents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -1,6 +1,7 @@
-//! Says what a run is for, and why each of its stacks takes part.
+//! Two classifications that the modules of a run share: what the run is for ([`Action`]), and why each of its stacks
+//! takes part ([`StackReason`]). Many checks and messages depend on them.
 
-/// What a run is for. The review function gets these names.
+/// What a run is for. The administrator's review function gets these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum Action {
@@ -10,7 +11,7 @@ pub enum Action {
     Rollback,
     Destroy,
     Expire,
-    /// Resources or whole stacks leave the records, and stay in AWS.
+    /// Resources or whole stacks are removed from the state records, and stay in AWS.
     Forget,
 }
 
@@ -21,11 +22,12 @@ pub enum StackReason {
     Chosen,
     /// A chosen stack needs it.
     Dependency,
-    /// It has values of other stacks of the run, and [follows](super::stack::references::followers) them.
+    /// It uses values of other stacks of the run, and is [redeployed](super::stack::references::followers) if they
+    /// change.
     Follower,
     /// The app no longer has it, and its resources move to other stacks. Its template is empty.
     MoveSource,
-    /// It is destroyed or pruned, with all that does not move.
+    /// It is destroyed or pruned, with all resources that do not move.
     Leaving,
     /// The run takes it over from CloudFormation.
     Adopted,

@@ -1,7 +1,9 @@
-//! What an adoption finds out about the stacks of CloudFormation before its first change.
+//! The survey before an *adoption*, in which cdkd takes over stacks that CloudFormation has deployed. Before it
+//! changes anything, the `resolve` function checks which resources exist, and which attributes only CloudFormation
+//! knows.
 //!
-//! Their resources are planned in `stack_plan::adoption`, and recorded in `lifecycle::adoption`. Start with [`StackSurvey`], which
-//! decides what is read; [`survey`] has the results.
+//! Start with [`StackSurvey`], which decides what is read; [`survey`] has the results. The resources are then planned
+//! in `stack_plan::adoption`, and recorded in `lifecycle::adoption`.
 
 mod stack_survey;
 pub mod survey;

@@ -1,4 +1,10 @@
-//! Decides what an adoption reads before its first change: every resource, and the attributes that only CloudFormation knows.
+//! Decides what cdkd reads before it adopts (takes over) a CloudFormation stack: every resource, and the attributes
+//! that only CloudFormation knows, such as those of custom resources.
+//!
+//! The `resolve` function calls [`StackSurvey::next_reads`], reads these resources from AWS, and passes the results
+//! to [`StackSurvey::note`], until nothing is left. Several rounds are needed, because the identifier of one resource
+//! may contain an attribute of another. [`StackSurvey::conclude`] then lists the attributes to ask CloudFormation
+//! for.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,14 +45,15 @@ pub struct StackSurvey<'d> {
     adopted: &'d AdoptedStack,
     tree: StackTree<'d>,
     steps: BTreeMap<&'d ResourceAddress, &'d Step>,
-    /// The resources with their physical ids, and with their models once these are read. It is never stored.
+    /// A scratch state record with the physical ids, and with the live properties once they are read. It is never
+    /// stored.
     record: Record,
     pub readings: Readings,
-    /// The resources that this invocation has asked for.
-    asked: BTreeSet<ResourceAddress>,
+    /// The resources that `next_reads` has already returned in this invocation.
+    requested: BTreeSet<ResourceAddress>,
     /// The resources whose identifiers cannot be determined, although all of their properties are known.
     unidentified: BTreeSet<&'d ResourceAddress>,
-    /// The attributes for which evaluations have asked in vain, with the ids of their resources.
+    /// The attributes that an evaluation needed but did not find, each with the address of its resource.
     unknown: RefCell<BTreeSet<(ResourceAddress, String)>>,
 }
 
@@ -62,8 +69,9 @@ impl Resources for StackSurvey<'_> {
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let has_attributes =
             self.record.view(address).is_some_and(|state| state.stored_attributes().is_some());
-        let known = if has_attributes { Recorded(&self.record).attribute(address, name).ok() } else { None };
-        Ok(known.unwrap_or_else(|| {
+        let recorded =
+            if has_attributes { Recorded(&self.record).attribute(address, name).ok() } else { None };
+        Ok(recorded.unwrap_or_else(|| {
             self.unknown.borrow_mut().insert((address.to_owned(), name.to_owned()));
             pending(address, name)
         }))
@@ -71,7 +79,8 @@ impl Resources for StackSurvey<'_> {
 }
 
 impl<'d> StackSurvey<'d> {
-    /// Begins the survey of a stack, or goes on from the `readings` of earlier invocations. Returns `None` unless it is adopted.
+    /// Begins the survey of a stack, or resumes it from the `readings` of earlier invocations. Returns `None` if the
+    /// run does not adopt the stack.
     ///
     /// # Errors
     /// Returns the errors of the templates.
@@ -85,8 +94,9 @@ impl<'d> StackSurvey<'d> {
             record.put_resource(&step.id, state);
             steps.insert(&step.id, step);
         }
+
         let tree = deployment.stack.tree()?;
-        let asked = BTreeSet::new();
+        let requested = BTreeSet::new();
         let unknown = RefCell::default();
         Ok(Some(Self {
             deployment,
@@ -95,37 +105,41 @@ impl<'d> StackSurvey<'d> {
             steps,
             record,
             readings,
-            asked,
+            requested,
             unidentified: BTreeSet::new(),
             unknown,
         }))
     }
 
-    fn known(&self) -> ValueSources<'_> {
+    fn value_sources(&self) -> ValueSources<'_> {
         ValueSources { resources: self, imports: &self.deployment.planned.plan.imports }
     }
 
     fn properties(&self, address: &ResourceAddress) -> Node {
-        // The plan has evaluated them without an error.
-        self.tree.properties(address, self.known()).unwrap_or_else(|_| Node::literal(&json!({})))
+        // Planning has already evaluated the properties without an error.
+        self.tree.properties(address, self.value_sources()).unwrap_or_else(|_| Node::literal(&json!({})))
     }
 
-    /// Returns the resources to read next, which are none at the end. An identifier may have attributes of other resources. These come
-    /// first, also if an earlier invocation has read them.
+    /// Returns the resources to read next, or an empty list when the survey is complete.
+    ///
+    /// If an identifier contains attributes of other resources, those resources are returned first, even if an
+    /// earlier invocation has read them.
     pub fn next_reads(&mut self) -> Vec<ResourceRead> {
-        let is_open = |step: &&Step| {
+        let is_unread = |step: &&Step| {
             let Readings { found, missing } = &self.readings;
             !found.contains(&step.id) && !missing.contains(&step.id)
         };
-        let mut waiting: Vec<&'d Step> = self.steps.values().copied().filter(is_open).collect();
+        let mut waiting: Vec<&'d Step> = self.steps.values().copied().filter(is_unread).collect();
         let mut reads = Vec::new();
         let mut visited = BTreeSet::new();
         while let Some(step) = waiting.pop() {
-            if step.provisioner.is_opaque() || self.asked.contains(&step.id) || !visited.insert(&step.id) {
+            if step.provisioner.is_opaque() || self.requested.contains(&step.id) || !visited.insert(&step.id)
+            {
                 continue;
             }
+
             self.unknown.take();
-            if let Some(read) = self.read_of(step) {
+            if let Some(read) = self.read_for_step(step) {
                 reads.push(read);
             } else {
                 let needed = self.unknown.take();
@@ -135,12 +149,13 @@ impl<'d> StackSurvey<'d> {
                 waiting.extend(needed.iter().filter_map(|(id, _)| self.steps.get(&id)));
             }
         }
-        self.asked.extend(reads.iter().map(|read| read.id.clone()));
+        self.requested.extend(reads.iter().map(|read| read.id.clone()));
         reads
     }
 
-    /// Returns `None` while the identifier depends on a value that is not known.
-    fn read_of(&self, step: &Step) -> Option<ResourceRead> {
+    /// Returns the read for the resource of a step, or `None` while its identifier depends on an unknown value. To
+    /// detect that, the identifier is computed twice, with different placeholders for the unknown values.
+    fn read_for_step(&self, step: &Step) -> Option<ResourceRead> {
         let properties = self.properties(&step.id);
         let mut state = self.record.resource(&step.id)?;
         let with_other_unknowns = self.addresses(step, &properties.with_underscores_for_unknowns())?;
@@ -168,7 +183,8 @@ impl<'d> StackSurvey<'d> {
         Some(vec![(step.type_name.clone(), identifier)])
     }
 
-    /// Notes the models of a resource or of its parts. Those that do not exist are `None`.
+    /// Stores the live properties of a resource, or of each of its parts. `None` stands for a part that does not
+    /// exist.
     pub fn note(&mut self, address: &ResourceAddress, models: Vec<Option<Value>>) {
         let Some(mut models) = models.into_iter().collect::<Option<Vec<_>>>() else {
             self.readings.missing.insert(address.to_owned());
@@ -184,44 +200,51 @@ impl<'d> StackSurvey<'d> {
     /// Adds the results to the survey of the run.
     ///
     /// # Errors
-    /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack without room for probes.
+    /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack that has no room for the
+    /// temporary resource through which attributes are read.
     pub fn conclude(&self, survey: &mut Survey) -> Result<()> {
         for step in self.readings.missing.iter().filter_map(|id| self.steps.get(&id)) {
             let physical_id = step.existing_id()?;
             survey.warnings.push(warning_of_missing(&self.qualified(&step.id), &step.type_name, physical_id));
         }
+
         let ids = self.deployment.planned.plan.applies.iter().map(|step| &step.id);
         let properties: BTreeMap<&ResourceAddress, Node> = ids.map(|id| (id, self.properties(id))).collect();
         for (path, _) in self.tree.stacks() {
-            // They are only evaluated for the attributes that they use.
-            let _outputs = self.tree.outputs(path, self.known());
+            // The outputs are evaluated only to collect the attributes that they use.
+            let _outputs = self.tree.outputs(path, self.value_sources());
         }
+
         let previews: BTreeMap<&ResourceAddress, Value> =
             properties.iter().map(|(id, value)| (*id, value.preview())).collect();
         let unidentified = self.unidentified.iter().filter_map(|id| self.steps.get(id));
         let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
         for (id, name) in self.unknown.take() {
-            let (Some(step), Some(own)) = (self.steps.get(&id), properties.get(&id)) else {
+            let (Some(step), Some(resource_properties)) = (self.steps.get(&id), properties.get(&id)) else {
                 continue;
             };
+
             if !step.provisioner.is_opaque() && !self.readings.missing.contains(&id) {
                 continue;
             }
+
             let is_custom = schema::is_custom(&step.type_name);
-            let repeats_secret =
-                own.pointer(&json::member("", &name)).is_some_and(|property| !property.secrets().is_empty());
+            let repeats_secret = resource_properties
+                .pointer(&json::member("", &name))
+                .is_some_and(|property| !property.secrets().is_empty());
             if step.type_name == CFN_JSON || repeats_secret && !is_custom {
-                // The properties tell the attribute.
+                // The attribute can be derived from the properties.
                 continue;
             }
 
             let (path, _) = id.parts();
-            let of_stack = survey.attributes.entry(self.adopted.stack_id_at(&path).to_owned()).or_default();
+            let stack_attributes =
+                survey.attributes.entry(self.adopted.stack_id_at(&path).to_owned()).or_default();
             let stack = self.tree.stack(&path)?;
-            if of_stack.is_empty() && stack.template.resources.len() >= MOST_RESOURCES {
+            if stack_attributes.is_empty() && stack.template.resources.len() >= MOST_RESOURCES {
                 errors.push(no_room_for_probes(&stack.key));
             }
-            of_stack.push(self.describe_use(step, &name, &previews));
+            stack_attributes.push(self.describe_use(step, &name, &previews));
         }
         Error::all(errors)
     }
@@ -240,17 +263,19 @@ impl<'d> StackSurvey<'d> {
         format!("{}.{address}", self.deployment.stack.key().stack)
     }
 
-    /// Whether a resource cannot do with a reference in the place of an attribute. `pending` is how previews show the attribute.
+    /// Whether a resource needs the plain text of an attribute, so that a reference to a secret cannot stand in for
+    /// it. `placeholder` is how the attribute appears in `properties`. `is_split` says that the templates split its
+    /// value.
     fn needs_plain_text(
         &self,
         address: &ResourceAddress,
         properties: &Value,
-        pending: &str,
+        placeholder: &str,
         is_split: bool,
     ) -> bool {
         let Some(step) = self.steps.get(address) else { return false };
-        let has_it = |value: &Value| json::strings(value).any(|text| text.contains(pending));
-        if !has_it(properties) {
+        let uses_attribute = |value: &Value| json::strings(value).any(|text| text.contains(placeholder));
+        if !uses_attribute(properties) {
             return false;
         }
 
@@ -259,12 +284,13 @@ impl<'d> StackSurvey<'d> {
             return is_unadopted(step);
         }
         if step.provisioner.has_own_stack()
-            && (has_it(&properties["UserData"]) || has_it(&properties["Metadata"]))
+            && (uses_attribute(&properties["UserData"]) || uses_attribute(&properties["Metadata"]))
         {
             return true;
         }
 
-        // A part that names a resource is visible in its physical id, and says nothing about the other parts.
+        // If one part of a split value names a resource, the physical id shows that part anyway. The other parts can
+        // stay secret.
         let schema = schema::lookup(&step.type_name).unwrap_or_default();
         let mut names = schema
             .primary_identifier
@@ -273,11 +299,12 @@ impl<'d> StackSurvey<'d> {
             .chain(schema.name.iter().map(|naming| naming.property.as_str()));
         let addresses = self.addresses(step, properties).unwrap_or_default();
         !is_split
-            && (names.any(|name| has_it(&properties[name]))
-                || addresses.iter().any(|(_, identifier)| identifier.contains(pending)))
+            && (names.any(|name| uses_attribute(&properties[name]))
+                || addresses.iter().any(|(_, identifier)| identifier.contains(placeholder)))
     }
 
-    /// Says how an attribute is to be recorded. `previews` has the properties of all resources.
+    /// Decides whether an attribute is recorded as plain text or as a secret. `previews` has the properties of all
+    /// resources.
     fn describe_use(
         &self,
         step: &Step,
@@ -285,16 +312,17 @@ impl<'d> StackSurvey<'d> {
         previews: &BTreeMap<&ResourceAddress, Value>,
     ) -> UsedAttribute {
         let uses = AttributeUses::find(&self.tree, &step.id, name);
-        let shown = pending(&step.id, name).preview();
-        let is_needed = previews.iter().any(|(id, properties)| {
+        let placeholder = pending(&step.id, name).preview();
+        let is_needed_as_text = previews.iter().any(|(id, properties)| {
             self.needs_plain_text(
                 id,
                 properties,
-                shown.as_str().unwrap_or_default(),
+                placeholder.as_str().unwrap_or_default(),
                 !uses.delimiters.is_empty(),
             )
         });
-        // The custom resources that can never leave are those of CDK, whose attributes are no secrets.
+
+        // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret.
         let is_documented = if schema::is_custom(&step.type_name) {
             is_unadopted(step)
         } else {
@@ -303,13 +331,14 @@ impl<'d> StackSurvey<'d> {
 
         let visibility = if schema::minted_secrets(&step.type_name).contains(&name) {
             Visibility::Secret
-        } else if is_documented || is_needed || uses.names_secret {
+        } else if is_documented || is_needed_as_text || uses.names_secret {
             Visibility::Plain
         } else if is_credential(&step.desired, name, &Value::Null) {
             Visibility::Secret
         } else {
             Visibility::IfVisible
         };
+
         let (_, logical_id) = step.id.parts();
         UsedAttribute {
             logical_id: logical_id.clone(),

@@ -1,5 +1,8 @@
-//! What an adoption finds out before it puts anything on record: which resources exist, and the attributes that only CloudFormation
-//! knows.
+//! The results of the survey before an adoption, in which cdkd takes over CloudFormation stacks: which resources
+//! exist, and the attributes that only CloudFormation knows.
+//!
+//! The `resolve` function writes the [`Survey`]. The `adopt` function then gets the attributes with *probes*: it
+//! updates the CloudFormation stack with a temporary secret whose content is an `Fn::GetAtt` of each attribute.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,19 +27,20 @@ pub struct Survey {
     pub execution: String,
     /// What was read so far, by the ids of the stacks in the run.
     pub readings: BTreeMap<String, Readings>,
-    /// The attributes that CloudFormation has to tell, by the ARNs of its stacks.
+    /// The attributes to get from CloudFormation, by stack ARN.
     pub attributes: BTreeMap<String, Vec<UsedAttribute>>,
     /// The [texts](crate::template::for_cloudformation::texts) of the templates with letters outside ASCII.
     pub texts: Vec<String>,
     pub warnings: Vec<String>,
-    /// What speaks against the adoption. The next step adds what only CloudFormation can tell, and fails with all of it.
+    /// The reasons to refuse the adoption. The next step adds those that only CloudFormation reveals, and reports
+    /// all.
     #[serde(default)]
     pub obstacles: Vec<Cause>,
 }
 
 document!(Survey, "survey.json", execution);
 
-/// The ids of the resources of a stack that were read. Their models may have secrets, so they are not kept.
+/// Which resources of a stack were read. Their properties may contain secrets, so only the addresses are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readings {
     pub found: BTreeSet<ResourceAddress>,
@@ -47,45 +51,47 @@ pub struct Readings {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ProbedAttributes {
     pub execution: String,
-    /// By the ARNs of the stacks.
+    /// The state of the probing, by stack ARN.
     pub stacks: BTreeMap<String, Probing>,
 }
 
 document!(ProbedAttributes, "attributes.json", execution);
 
-/// The search for the attributes of one stack.
+/// The progress of probing the attributes of one stack.
 ///
-/// One probe that fails makes the whole update fail: nobody knows beforehand whether a handler has returned a text or a list, and a
-/// resource that is gone may have no attributes. So a failed batch is halved, and a single probe is tried in both forms.
+/// One failing probe fails the whole stack update. Probes can fail because nobody knows beforehand whether a handler
+/// has returned a string or a list, and because a deleted resource may have no attributes. So a failed batch is
+/// halved, and a single probe is tried both as a string and as a list.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Probing {
     /// The name of the secret that has the attributes.
     pub secret: String,
     wanted: Vec<UsedAttribute>,
-    /// The attributes that are neither texts nor lists of texts.
+    /// The probes that failed both as a string and as a list, and were given up.
     untold: Vec<Probe>,
     /// The probes of the last update.
     sent: Option<Vec<Probe>>,
 }
 
 impl Probing {
-    /// Returns the further probes for the next update of the idle stack with this template, or `None` once all attributes are settled.
+    /// Returns the probes to add in the next stack update, or `None` once every attribute is read or given up.
+    /// `template` is the current template of the stack, which shows the probes that have succeeded.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if CloudFormation cannot create even a secret without probes.
     pub fn advance(&mut self, wanted: &[UsedAttribute], template: &Value) -> Result<Option<Vec<Probe>>> {
         self.wanted = wanted.to_vec();
         probes::secret_name(template).unwrap_or_default().clone_into(&mut self.secret);
-        let told = probes::listed(template);
+        let succeeded = probes::listed(template);
 
         let mut failed = match self.sent.take() {
             Some(sent) if self.secret.is_empty() && sent.is_empty() => return Err(cannot_create_secret()),
-            // An update without probes shows whether the failure was theirs.
+            // Not even the secret exists. An update without probes shows whether the probes caused the failure.
             Some(_) if self.secret.is_empty() => return Ok(Some(Vec::new())),
             sent => sent.unwrap_or_default(),
         };
-        failed.retain(|probe| !told.contains(probe));
+        failed.retain(|probe| !succeeded.contains(probe));
 
         match &failed[..] {
             [] => {}
@@ -97,21 +103,21 @@ impl Probing {
             }
         }
 
-        let mut open = Vec::new();
+        let mut unprobed = Vec::new();
         for UsedAttribute { logical_id, name, .. } in wanted {
-            if !told
+            if !succeeded
                 .iter()
                 .chain(&self.untold)
                 .any(|probe| probe.logical_id == *logical_id && probe.attribute == *name)
             {
-                open.push(Probe {
+                unprobed.push(Probe {
                     logical_id: logical_id.to_string(),
                     attribute: name.clone(),
                     is_list: false,
                 });
             }
         }
-        Ok((!open.is_empty()).then_some(open))
+        Ok((!unprobed.is_empty()).then_some(unprobed))
     }
 
     /// Notes that CloudFormation was asked for these probes.
@@ -136,19 +142,20 @@ fn cannot_create_secret() -> Error {
     )
 }
 
-/// The attributes of one resource, which wait in the secret of the probes.
+/// The probed attributes of one resource, whose values are in the temporary secret.
 #[derive(Clone)]
 pub struct ProbedResource<'p> {
     pub secret: &'p str,
     pub attributes: Vec<&'p UsedAttribute>,
-    /// The ARNs of the stacks of CloudFormation whose outputs may show them.
+    /// The ARNs of the CloudFormation stacks whose outputs may show the values.
     pub stacks: BTreeSet<&'p str>,
-    /// The physical ids, and whatever else is in plain text anyway.
+    /// The strings that are not secret, such as physical ids.
     pub visible: KnownTexts,
 }
 
 impl ProbedResource<'_> {
-    /// Returns the attributes as they go on record, and keeps what is not visible anyway in the store. `content` is that of the secret.
+    /// Returns the attributes for the state record. Values that may be secret go into `store`, and the record gets
+    /// references to them. `content` is the value of the temporary secret.
     pub fn conceal(&self, content: &str, store: &mut AttributeStore) -> Map<String, Value> {
         let mut attributes = Map::new();
         for used in &self.attributes {

@@ -1,5 +1,6 @@
-//! The document `assembly.json`: what `read-assembly` found in the upload. `rewrite-template` makes
-//! `run.json` from it.
+//! The document `assembly.json`: what the `read-assembly` function found in the uploaded cloud assembly.
+//!
+//! The next step, `rewrite-template`, redirects the references to assets, and makes `run.json` from this document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +18,13 @@ use crate::run::{document, id_in_run};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AssemblyDocument {
-    /// What the run is to do. No template has been rewritten yet, and no asset redirected.
+    /// What the run has to do. The templates still refer to the assets' original locations.
     pub config: RunConfig,
     /// Whether the run publishes assets and does nothing else.
     pub publish_only: bool,
-    /// Whether the app stays with the storage of `cdk bootstrap`, even in a region with storage of cdkd's own.
+    /// Whether the assets go to the bucket and repository of `cdk bootstrap`, even if cdkd has its own in the region.
     pub use_cdk_bootstrap_assets: bool,
-    /// The upload. Its version covers all assets that the stacks publish.
+    /// The uploaded assembly, with a version that detects a change of any asset to publish.
     pub upload: Upload,
     /// The assets of each stack, by the stack's id.
     pub assets: BTreeMap<String, DeclaredAssets>,

@@ -1,8 +1,9 @@
-//! The document `assets.json` of a stack: the assets to publish before its resources are touched, and the
-//! upload that has them.
+//! The document `assets.json` of a stack: the assets to publish before its resources change, and the *upload* (the
+//! cloud assembly in S3) that contains them.
 //!
-//! Publishing reads the assets from the upload again, which must still be the one that `read-assembly` has
-//! read (requirement U4). A zip is recognized by its `ETag`, and an asset below a prefix by its objects.
+//! `publish-assets` reads the assets from the upload, which must not have changed since `read-assembly` checked it
+//! (requirement U4). An upload is either a zip, identified by its `ETag`, or a prefix, where each asset is identified
+//! by the `ETag`s of its objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -78,7 +79,7 @@ pub struct Upload {
     pub version: UploadVersion,
 }
 
-/// The upload that is at the address now.
+/// What S3 has at the address of an upload now.
 #[derive(Clone, Debug)]
 pub enum FoundUpload {
     /// The `ETag` of a zip.
@@ -124,7 +125,7 @@ impl Upload {
         Self { address, version }
     }
 
-    /// Returns the same upload with only those of its assets that have the given paths.
+    /// Returns a copy of the upload whose version covers only the assets at these paths.
     #[must_use]
     pub fn with_assets<'p>(&self, paths: impl IntoIterator<Item = &'p str>) -> Self {
         let version = match &self.version {
@@ -137,15 +138,15 @@ impl Upload {
         Self { address: self.address.clone(), version }
     }
 
-    /// Checks that the upload at the address is still the one that the run has read.
+    /// Checks that the upload has not changed since the run first read it.
     ///
     /// # Errors
     /// Returns `RunDocumentChanged` with the address of what was changed.
     pub fn check(&self, found: &FoundUpload) -> Result<()> {
         match (&self.version, found) {
-            (UploadVersion::Zip(known), FoundUpload::Zip(etag)) if known == etag => Ok(()),
-            (UploadVersion::Prefix(known), FoundUpload::Prefix(listing)) => {
-                let changed = known.iter().find(|(path, digest)| listing.digest(path) != **digest);
+            (UploadVersion::Zip(expected), FoundUpload::Zip(etag)) if expected == etag => Ok(()),
+            (UploadVersion::Prefix(expected), FoundUpload::Prefix(listing)) => {
+                let changed = expected.iter().find(|(path, digest)| listing.digest(path) != **digest);
                 changed.map_or(Ok(()), |(path, _)| Err(upload_changed(&format!("{}{path}", self.address))))
             }
             _ => Err(upload_changed(&self.address)),
@@ -153,12 +154,12 @@ impl Upload {
     }
 }
 
-/// Returns a warning for each asset of which an upload with these files has nothing.
+/// Returns a warning for each asset path that is neither one of the uploaded `files` nor a folder with one of them.
 pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item = &'f str>) -> Vec<String> {
     let mut missing: BTreeSet<&str> =
         assets.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     for file in files {
-        for end in file.match_indices('/').map(|(at, _)| at).chain([file.len()]) {
+        for end in file.match_indices('/').map(|(index, _)| index).chain([file.len()]) {
             missing.remove(file.get(..end).unwrap_or_default());
         }
     }
@@ -188,24 +189,21 @@ pub fn upload_changed(address: &str) -> Error {
 /// # Errors
 /// Returns the errors of [`merge`].
 pub fn together(lists: Vec<StackAssets>) -> Result<Option<(Upload, Assets)>> {
-    let mut all: Option<(Upload, Assets)> = None;
-    for StackAssets { upload, assets, .. } in lists {
-        let Some((known, all)) = &mut all else {
-            all = Some((upload, assets));
-            continue;
-        };
-        if let (UploadVersion::Prefix(known), UploadVersion::Prefix(more)) =
-            (&mut known.version, upload.version)
+    let mut lists = lists.into_iter();
+    let Some(StackAssets { mut upload, mut assets, .. }) = lists.next() else { return Ok(None) };
+
+    for list in lists {
+        if let (UploadVersion::Prefix(digests), UploadVersion::Prefix(more)) =
+            (&mut upload.version, list.upload.version)
         {
-            known.extend(more);
+            digests.extend(more);
         }
-        all.files.extend(assets.files);
-        all.images.extend(assets.images);
+        assets.files.extend(list.assets.files);
+        assets.images.extend(list.assets.images);
     }
-    let merged = |(upload, assets): (Upload, Assets)| {
-        Ok((upload, Assets { files: merge(assets.files)?, images: merge_images(assets.images) }))
-    };
-    all.map(merged).transpose()
+
+    let merged = Assets { files: merge(assets.files)?, images: merge_images(assets.images) };
+    Ok(Some((upload, merged)))
 }
 
 #[cfg(test)]

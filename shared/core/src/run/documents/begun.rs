@@ -1,4 +1,7 @@
-//! The document `begun.json`: the records of a stack as the run has found them.
+//! The document `begun.json`: facts about the state records of a stack at the start of a run.
+//!
+//! The step `begin` writes it after locking the stack. The run then changes the records, so later steps, above all
+//! the rollback, look here for the earlier state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +28,10 @@ pub struct Begun {
     pub execution: String,
     /// The `AWS::StackId` of the stack.
     pub stack_id: String,
-    /// The version of the record, or null if the stack was not on record.
+    /// The format version of the record, or null if the stack had no record.
     pub version: Option<u64>,
-    /// The exports that an earlier run had begun to withdraw, by the path of each stack that was on record.
-    /// The resources that they name may already be deleted, so a failure of this run does not restore these
-    /// exports (requirement E26).
+    /// The exports that an earlier run had begun to remove, by the path of each stack that had a record. Their
+    /// resources may already be deleted, so a failure of this run does not restore these exports (requirement E26).
     pub withdrawing: BTreeMap<StackPath, Vec<ExportName>>,
     /// Whether an earlier run has left work that this one finishes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -43,19 +45,19 @@ pub struct Begun {
     /// See [`Deploy::is_staged`](crate::state::Deploy::is_staged).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_staged: bool,
-    /// The revision that the record has named.
+    /// The revision (the deployed templates and settings) that the record named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
-    /// What each stack had read from others before the run, by its path. A rollback restores it.
+    /// The imports and output reads of each stack before the run, by its path. A rollback restores them.
     #[serde(default)]
     pub reads: BTreeMap<StackPath, Reads>,
-    /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
+    /// The resources that had the deletion policy `Retain`. If a rollback finds another one, this run has added it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retained: BTreeSet<ResourceAddress>,
     /// When the run had locked all of its stacks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub at: Timestamp,
-    /// When the stack would have expired, if `begin` has extended that. The run is planned as if it had not.
+    /// The expiry of the stack before `begin` extended it, if it did. The run is planned with this earlier expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_expiry: Option<Timestamp>,
 }
@@ -96,8 +98,8 @@ impl Begun {
         self.withdrawing.keys().filter(|path| !path.is_root())
     }
 
-    /// Whether the run may call the handler of a custom resource in this stack. The plan says so, because the reports of steps
-    /// can be lost.
+    /// Whether the run may call the handler of a custom resource in this stack. This is derived from the plan,
+    /// because the reports of the steps can be lost.
     pub fn may_call_handlers(&self, plan: &Plan) -> bool {
         let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.type_name()));
         self.recovers
@@ -122,9 +124,9 @@ pub(crate) fn retained(record: &Record) -> BTreeSet<ResourceAddress> {
     states.map(|(id, _)| id.to_owned()).collect()
 }
 
-/// Returns the `AWS::StackId` on record, or `made` if there is none.
-pub fn stack_id_of(record: &Record, made: &str) -> String {
-    record.deploy().map_or_else(|| made.to_owned(), |deploy| deploy.stack_id)
+/// Returns the recorded `AWS::StackId`, or `new_id` if there is none.
+pub fn stack_id_of(record: &Record, new_id: &str) -> String {
+    record.deploy().map_or_else(|| new_id.to_owned(), |deploy| deploy.stack_id)
 }
 
 #[cfg(test)]

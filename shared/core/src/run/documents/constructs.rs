@@ -1,4 +1,7 @@
-//! The document `constructs.json`: the names by which people know the resources of a run.
+//! The document `constructs.json`: the CDK construct path and source location of each resource of a run.
+//!
+//! Users know a resource as `Api/Handler`, not by its logical id `Handler886CB40B`. Errors, plans and result pages
+//! get these names from here.
 
 use std::collections::BTreeMap;
 
@@ -38,9 +41,9 @@ impl Constructs {
 
     /// Adds construct paths by the ids of resources. A path that is known already stays. `stack` is `name/region`.
     pub fn add_paths(&mut self, stack: &str, paths: BTreeMap<ResourceAddress, String>) {
-        let known = self.stacks.entry(stack.to_owned()).or_default();
+        let constructs = self.stacks.entry(stack.to_owned()).or_default();
         for (id, path) in paths {
-            known.entry(id).or_insert(Construct { path, source: None });
+            constructs.entry(id).or_insert(Construct { path, source: None });
         }
     }
 
@@ -53,20 +56,25 @@ impl Constructs {
             .map(|(id, construct)| (id.clone(), construct.path.clone()))
     }
 
-    /// Adds to an error about a resource which construct that is, and where the app creates it.
+    /// If an error is about a resource, adds the construct path and the place in the app's source that creates it.
     pub fn locate(&self, error: Error) -> Error {
         if error.each().len() > 1 {
             return Error::all(error.each().iter().map(|one| self.locate(one.clone())).collect())
                 .err()
                 .unwrap_or(error);
         }
+
         let Some(Construct { path, source }) = self.construct_in_error(&Cause::from(&error)) else {
             return error;
         };
         let at = source.as_ref().map(|source| format!(", at {source}")).unwrap_or_default();
         let message = format!("{} [{path}{at}]", error.message());
         let error = error.with_message(message).detail("construct", path.as_str());
-        source.iter().fold(error, |error, source| error.detail("source", source.as_str()))
+
+        match source {
+            Some(source) => error.detail("source", source.as_str()),
+            None => error,
+        }
     }
 
     fn construct_in_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
@@ -77,12 +85,13 @@ impl Constructs {
         let stack = text("stack")?;
         let logical_id = text("logicalId")?;
         let (root, nested) = StackPath::split_stack_name(stack);
-        let is_meant = |key: &str| {
-            key.split_once('/')
-                .is_some_and(|(name, region)| name == root && text("region").is_none_or(|own| own == region))
+        let is_stack_of_error = |key: &str| {
+            key.split_once('/').is_some_and(|(name, region)| {
+                name == root && text("region").is_none_or(|error_region| error_region == region)
+            })
         };
-        let (_, all) = self.stacks.iter().find(|(key, _)| is_meant(key))?;
-        all.get(&nested.join(logical_id)).or_else(|| all.get(logical_id))
+        let (_, constructs) = self.stacks.iter().find(|(key, _)| is_stack_of_error(key))?;
+        constructs.get(&nested.join(logical_id)).or_else(|| constructs.get(logical_id))
     }
 
     /// Returns a result whose steps have construct paths instead of logical ids. It is only for pages that people read.

@@ -1,5 +1,8 @@
-//! The summary of a run in the [log](crate::revision::log): which stacks it had, and what it was about to do
-//! with each.
+//! The summary of a run in the [log](crate::revision::log) of deploys: which stacks the run had, in which order, and
+//! what it was about to do with each.
+//!
+//! A deploy writes the summary before it changes anything. A later rollback reads it to find out which stacks belong
+//! together, and in which order to restore them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,9 +29,9 @@ pub struct DeploySummary {
     pub claims: Claims,
     /// The name of the app whose stacks the input has chosen.
     pub app: Option<String>,
-    /// The stacks in their order, without followers.
+    /// The stacks in deploy order, without followers (stacks that are only redeployed to get new values).
     pub stacks: Vec<LoggedStack>,
-    /// If the run is a rollback, the moment to which it goes back. It rolls back the later runs.
+    /// If the run is a rollback, the point to which it returns. The runs after that point are undone.
     pub returns_to: Option<RollbackPoint>,
     /// Whether the run writes a [marker](crate::revision::log::completion_marker) once it is complete. Earlier versions of cdkd do not.
     pub marks_completion: bool,
@@ -60,7 +63,7 @@ pub struct LoggedStack {
     pub leaves: bool,
     /// Whether the plan of the run has any change for the stack.
     pub changes: bool,
-    /// The stacks on which it has depended before the run without reading from them.
+    /// The stacks on which this stack depended before the run, without using any of their values.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub depended_on: BTreeSet<RecordKey>,
 }
@@ -95,7 +98,8 @@ impl DeploySummary {
         self.stacks.iter().map(LoggedStack::key).collect()
     }
 
-    /// Whether a later run has the stacks that this one was to change. The app may no longer have one that was to be created or pruned.
+    /// Whether a later run includes all stacks that this run was to change. Stacks that were to be created or pruned
+    /// are exempt, because the app may no longer have them.
     pub(crate) fn is_covered_by(&self, later: &Self) -> bool {
         let stacks = later.keys();
         let mut staying = self.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
@@ -115,7 +119,7 @@ impl DeploySummary {
         read.map_err(|why| why.into_error(&format!("`{}`", run.object_key), "roll back to another deploy"))
     }
 
-    /// Puts the summary of a run together that is only in the histories.
+    /// Builds the summary of a run that is not in the log from an entry in the history of one of its stacks.
     fn from_entry(run: &LoggedRun, entry: Entry) -> Self {
         let listed: BTreeSet<RecordKey> = entry.keys().collect();
         let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
@@ -137,12 +141,13 @@ impl DeploySummary {
         self.stacks.iter().find(|stack| stack.key() == *key)
     }
 
-    /// Returns the stacks of the app itself.
+    /// Returns the stacks that were selected, without those that were only added as dependencies.
     pub fn chosen(&self) -> impl Iterator<Item = &LoggedStack> {
         self.stacks.iter().filter(|stack| !stack.is_dependency)
     }
 
-    /// Returns the stacks for which one of the run has waited directly. One that leaves waits for all others, whatever it needs.
+    /// Returns the direct dependencies of a stack in this run. Returns none for a stack that leaves the app, because
+    /// such a stack waits for all others regardless of its dependencies.
     pub fn needs_of(&self, key: &RecordKey) -> Vec<RecordKey> {
         let Some(stack) = self.stack(key).filter(|stack| !stack.leaves) else { return Vec::new() };
         self.stacks
@@ -152,12 +157,13 @@ impl DeploySummary {
             .collect()
     }
 
-    /// Returns for each stack those on which it has depended before the run.
+    /// Maps each stack to the stacks on which it depended before the run.
     pub fn earlier_order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         self.stacks.iter().map(|stack| (stack.key(), stack.depended_on.clone())).collect()
     }
 
-    /// Returns for each stack all stacks that it has waited for, or on which it had depended if it leaves.
+    /// Maps each stack to its direct and indirect dependencies. A stack that leaves the app gets its earlier
+    /// dependencies.
     pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();
@@ -176,7 +182,7 @@ impl DeploySummary {
     }
 }
 
-/// Returns the stacks on which a record depends without reading from them.
+/// Returns the stacks on which a record depends without using their values, as after `addDependency`.
 pub fn dependencies(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     let edges = Edge::from_reads(key, &Reads::from_record(record).unwrap_or_default());
     edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order).map(|edge| edge.producer).collect()

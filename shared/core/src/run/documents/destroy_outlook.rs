@@ -1,4 +1,5 @@
-//! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (requirement F9).
+//! The result of the dry run of a destroy: what a real destroy would delete and retain, and why it would be refused
+//! (requirement F9). It is part of `result.json` and of the output of the execution.
 
 use serde::{Deserialize, Serialize};
 
@@ -38,10 +39,11 @@ impl DestroyOutlook {
             for step in plan.steps() {
                 let list = match step.operation {
                     Operation::Delete => &mut outlook.deletes,
-                    // The other stack of a move has the resource now.
+                    // A resource that has moved to another stack is not listed as retained.
                     Operation::Retain if !step.lets_go() => &mut outlook.retains,
                     _ => continue,
                 };
+
                 let RecordKey { stack, region } = plan.key.clone();
                 let logical_id = step.address.clone();
                 let type_name = step.type_name.clone();
@@ -68,7 +70,7 @@ impl DestroyOutlook {
         text
     }
 
-    /// Returns as much as the response of an execution may have (requirement F8).
+    /// Returns a copy that is short enough for the output of an execution (requirement F8).
     #[must_use]
     pub fn abridged(&self) -> Self {
         let refusals = first_items(&self.refusals).into_iter().map(Cause::abridged);

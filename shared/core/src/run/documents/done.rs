@@ -1,4 +1,7 @@
-//! The documents in `done/`: the steps of a stack that have ended.
+//! The documents `done/0.json`, `done/1.json` and so on: the resource steps of a stack that have ended.
+//!
+//! Each invocation of the `provision` function writes one document. They are collected into `result.json`, where
+//! users see what happened to each resource and how long it took.
 
 use std::time::Duration;
 
@@ -10,7 +13,7 @@ use crate::stack_plan::rollback::steps::RollbackStep;
 use crate::stack_plan::{Operation, Step};
 use crate::timestamp::Timestamp;
 
-/// One of the documents in `done/`: what a slice, which is one invocation of `provision`, has done.
+/// What one invocation of `provision` has done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
     pub execution: String,
@@ -27,10 +30,10 @@ impl Done {
         format!("{}/{number}.json", Self::NAME)
     }
 
-    /// Returns how many of these documents earlier slices have written. This is the number of the next one.
+    /// Returns how many of these documents earlier invocations have written. This is the number of the next document.
     pub fn count(stack: &StackRef) -> usize {
-        let known = 0..stack.documents.len();
-        known.take_while(|number| stack.documents.contains_key(&Self::name(*number))).count()
+        let numbers = 0..stack.documents.len();
+        numbers.take_while(|number| stack.documents.contains_key(&Self::name(*number))).count()
     }
 }
 
@@ -45,12 +48,12 @@ pub struct DoneStep {
     pub type_name: Option<String>,
     /// The physical id of the resource, or null if it is gone.
     pub physical_id: Option<String>,
-    /// When the step started, in milliseconds since 1970. If an earlier slice has begun its call, this is when.
+    /// When the step started, in milliseconds since 1970, even if that was in an earlier invocation.
     pub started: i64,
     /// The time from the start to the end of the step.
     pub milliseconds: i64,
-    /// The logical id of the resource because of which the step did not start earlier. There is none if the step needed
-    /// no other one. See [`Schedule::waited_for`](crate::schedule::Schedule::waited_for).
+    /// The logical id of the resource whose step kept this one from starting earlier, if there was one. See
+    /// [`Schedule::waited_for`](crate::schedule::Schedule::waited_for).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waited_for: Option<String>,
     /// What people should know about the step.
@@ -88,7 +91,7 @@ pub enum Work {
     Retain,
     /// A rollback brought the resource back to what it was.
     Restore,
-    /// A call that an earlier run had left open was brought to its end.
+    /// An AWS call that an earlier run had sent but not finished was completed.
     #[serde(rename = "settle")]
     Recover,
 }

@@ -1,4 +1,7 @@
 //! The part of `prepared.json` that lets a new stack [start early](crate::run::early).
+//!
+//! A stack normally waits for its *turn*: the moment when the stacks that it depends on are deployed. A new stack may
+//! create harmless resources sooner. The step `prepare` decides which, and stores that here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +13,15 @@ use crate::name::RecordKey;
 /// What a stack may do before its turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlyStart {
-    /// The ids of the resources to create, each with the values that it needs, also through its dependencies.
+    /// The resources to create early, each with the values of other stacks that it needs, directly or indirectly.
     pub creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>>,
     /// The stacks that have to end before anything is created.
     pub barriers: BTreeSet<RecordKey>,
-    /// The stacks with changes for which the turn waits directly.
+    /// The direct dependencies of the stack that have changes. Its turn comes when they are deployed.
     pub needs: BTreeSet<RecordKey>,
     /// All exports that the stack imports from stacks with changes.
     pub exports: BTreeSet<OutputKey>,
-    /// The records of stacks with changes from which it imports or reads.
+    /// The changing stacks and nested stacks whose exports or outputs the stack uses.
     pub sources: BTreeSet<RecordKey>,
 }
 

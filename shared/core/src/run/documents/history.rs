@@ -1,4 +1,7 @@
-//! An entry in the [history](crate::revision::history) of a stack. It is in the state bucket, and outlives the run.
+//! An entry in the [history](crate::revision::history) of a stack: what one run was about to do to the stack.
+//!
+//! A run writes the entry into the state bucket before it changes the stack, so the entry outlives the run. `cdkdctl`
+//! shows the entries, and a rollback uses them to find the resources that the stack had earlier.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +28,12 @@ use crate::state::{ResourceLocation, ResourceState};
 pub struct Entry {
     pub execution: String,
     pub claims: Claims,
-    /// The revision that the run was to publish. A stack that leaves gets none.
+    /// The revision (templates and settings) that the run was to deploy. A stack that leaves the app has none.
     pub revision: Option<Digest>,
     pub app: Option<String>,
     pub stage: String,
-    /// The stacks of the run in their order, without followers. Those of a large run are left out.
+    /// The stacks of the run in deploy order, without followers (stacks that are only redeployed to get new values).
+    /// The list is empty for a large run.
     pub stacks: Vec<StackOfLevel>,
     pub changes: Vec<Change>,
     /// The resources that have moved into the stack or within it.
@@ -65,7 +69,7 @@ pub struct Moved {
 pub struct StoredEntry {
     #[serde(flatten)]
     pub entry: Entry,
-    /// The resources of the revision that the run has found, unless the record did not tell.
+    /// The resources that the stack had before the run. It is `None` if the record did not show them reliably.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<ResourceIdentities>,
     /// What is to become of the resources that leave the stack, by their identities.
@@ -74,7 +78,8 @@ pub struct StoredEntry {
     /// Whether the run has rolled the stack back itself, after a failure or an alarm.
     #[serde(default, rename = "isUndone", skip_serializing_if = "std::ops::Not::not")]
     pub is_rolled_back: bool,
-    /// If the stack leaves, the alarms and the expiry with which it comes back. No revision has them.
+    /// The alarms and, below, the expiry of a stack that leaves the app. A rollback restores them from here, because
+    /// no revision has them.
     #[serde(default, rename = "rollbackTriggers", skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
     #[serde(default, rename = "expiresAt", skip_serializing_if = "Option::is_none")]
@@ -89,12 +94,12 @@ impl Format for StoredEntry {
 #[serde(rename_all = "camelCase")]
 pub enum Removal {
     Deleted,
-    /// It stays in AWS, with this resource state.
+    /// The resource stays in AWS. This was its last recorded state.
     Retained(Box<ResourceState>),
     Moved {
         #[serde(flatten)]
         to: ResourceLocation,
-        /// Its resource state, if it has data that a destroy of its new stack may leave in AWS.
+        /// The state of the resource, if it has data that a destroy of its new stack may leave in AWS.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state: Option<Box<ResourceState>>,
     },
@@ -108,20 +113,21 @@ impl Entry {
 }
 
 impl StoredEntry {
-    /// Returns the resources that were to leave the stack and stay in AWS. What a redeploy has released belongs to nobody.
+    /// Returns the resources that were to leave the stack and stay in AWS. The resources that a redeploy has released
+    /// on request are left out, because they no longer belong to any stack.
     pub fn retained(&self, kind: RunKind) -> impl Iterator<Item = Retained<'_>> {
         self.removed.iter().filter_map(move |(identity, removal)| {
             let Removal::Retained(state) = removal else { return None };
-            let published =
+            let earlier_id =
                 self.found.iter().flatten().find(|(_, other)| *other == identity).map(|(id, _)| id);
-            if kind == RunKind::Redeploy && (published.is_some() || self.found.is_none()) {
+            if kind == RunKind::Redeploy && (earlier_id.is_some() || self.found.is_none()) {
                 return None;
             }
 
             let change =
                 self.entry.changes.iter().find(|change| change.retained.as_deref() == Some(state.id()));
             Some(Retained {
-                id: published.or(change.map(|change| ResourceAddress::borrowed(&change.logical_id))),
+                id: earlier_id.or(change.map(|change| ResourceAddress::borrowed(&change.logical_id))),
                 state,
             })
         })

@@ -1,7 +1,7 @@
-//! The documents that the steps of a run write for each other, for people and for the history.
+//! The documents that the steps of a run write to S3: for later steps, for users, and for the history of a stack.
 //!
-//! This folder has their forms, and later modules decide their content; a document that only one topic needs is with that topic.
-//! Start with [`config`], which says what a run has to do.
+//! This folder defines their formats, and later modules decide their content. A document that only one feature needs
+//! is defined with that feature. Start with [`config`], which says what a run has to do.
 
 pub mod alarms;
 pub mod assembly;

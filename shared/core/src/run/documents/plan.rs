@@ -1,4 +1,8 @@
-//! The plan of a stack as the later steps of a run read it from the runs bucket.
+//! The stored form of the plan of one stack.
+//!
+//! The `resolve` function writes `plan.json` into the runs bucket, and `provision` and `save-state` read it to carry
+//! the plan out. Most fields are explained at [`Plan`] and [`Coordination`]; [`PlanDocument::new`] shows which field
+//! is which.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +24,7 @@ use crate::state::{Provenances, RetiredExports};
 use crate::template::{BoundParameters, LookupResults};
 use crate::timestamp::Timestamp;
 
-/// The document `plan.json` of a stack. It is in stored form, so it holds no secret. The first plan of a run
-/// is never replaced.
+/// The document `plan.json` of a stack. It has dynamic references instead of secrets. A retry never replaces it.
 ///
 /// It repeats the fields of [`Plan`], because serde cannot read fractional numbers into a flattened field
 /// while `serde_json` keeps their digits (`arbitrary_precision`).
@@ -82,7 +85,7 @@ document!(PlanDocument, "plan.json", execution);
 /// The value that a deploy will publish under a key of the outputs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedOutput {
-    /// The value, with marks in the place of what is not known yet.
+    /// The value, with placeholders for the parts that are not known yet.
     pub value: Value,
     /// The name of the output that has this value.
     pub output: String,

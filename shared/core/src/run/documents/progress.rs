@@ -1,8 +1,7 @@
-//! `progress.json` tells people what `provision` does in a stack at the moment: which resources it works on
-//! since when, and what the others wait for.
+//! The document `progress.json`: which resources of a stack the `provision` function is working on, and what the
+//! other resources wait for. `cdkdctl` polls it to show live progress.
 //!
-//! No step reads it, and the digest of it is not passed on. So it cannot be mistaken for a document that
-//! decides anything.
+//! No decision depends on this document, so its digest is not passed on to later steps.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +60,7 @@ pub struct RunningStep {
     pub awaits_service: bool,
 }
 
-/// A resource whose turn has not come.
+/// A resource whose step has not started yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WaitingStep {
@@ -69,15 +68,13 @@ pub struct WaitingStep {
     pub address: ResourceAddress,
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     pub type_name: Option<ResourceType>,
-    /// The logical ids of the resources that come first. If there are none, the limit of steps at once is
-    /// reached.
+    /// The resources that have to finish first. If there are none, the step waits because of the concurrency limit.
     pub waits_for: Vec<ResourceAddress>,
 }
 
 impl Progress {
-    /// Describes the steps of a schedule. `planned` says what they are to do, and `running` when those that
-    /// run have started, both by the ids of the steps. `ended` are the steps that have succeeded and those that have
-    /// failed.
+    /// Describes the current state of a schedule. `planned` has the work of each step, and `running` the start time
+    /// of each running step, both by step id. `ended` lists the steps that succeeded, and `failed` those that failed.
     pub fn from_schedule(
         execution: &str,
         schedule: &Schedule,

@@ -1,4 +1,7 @@
-//! The documents `ended.json` and `result.json`, and the output of an execution: how each stack and the whole run have ended.
+//! The formats in which a run reports how it has ended.
+//!
+//! Each stack writes `ended.json` ([`Ended`]). The last step of the run combines these into `result.json`
+//! ([`RunResult`]), and returns a short version as the output of the Step Functions execution ([`ExecutionOutput`]).
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

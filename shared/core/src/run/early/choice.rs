@@ -1,4 +1,8 @@
-//! Chooses the resources of a run that are created early.
+//! Chooses the resources that a new stack creates *early*, while the stacks that it depends on are still deploying.
+//!
+//! The step `prepare` calls [`choose`] once for the whole run. A resource qualifies if creating it affects nothing
+//! else, and if a rollback would delete it. The *producers* (the stacks whose values it uses) are asked to *offer*
+//! those values as soon as they exist. A *barrier* is a stack that has to finish before any early create.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,51 +20,56 @@ use crate::stack_plan::{Operation, Step};
 use crate::template::macros::Expansion;
 use crate::template::{DeletionPolicy, Reads, Template};
 
-/// The stacks with changes that come before a stack.
+/// The changing stacks on which a stack depends, directly or indirectly.
 #[derive(Default)]
 struct Upstream {
     all: BTreeSet<RecordKey>,
-    /// Those that have to end before it or any later stack begins.
+    /// The upstream stacks that have to finish before this stack, or any stack after it, creates anything.
     barriers: BTreeSet<RecordKey>,
 }
 
-/// Notes which stacks start early, and which values the stacks before them have to offer. `prepared` says which are unchanged.
+/// Writes into `prepared` which stacks start early, and which values their producers have to offer. `prepared` must
+/// already say which stacks are unchanged.
 ///
 /// # Errors
 /// Returns the errors of the templates.
 pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>) -> Result<()> {
-    // Alarms roll back stacks in an order of their own, and a stack that gets resources from another is not new.
+    // Nothing starts early with alarms, which roll stacks back in their own order, or with moves, because a stack
+    // that gets resources from another stack is not new.
     if plan.config.action() != Action::Deploy || plan.watches_alarms() || !plan.moves.decided.is_empty() {
         return Ok(());
     }
+
     let mut changing: BTreeMap<String, &Deployment> =
         plan.deployments().map(|deployment| (id_in_run(deployment.stack.key()), deployment)).collect();
     changing.retain(|id, _| prepared.get(id).is_none_or(|stack| !stack.unchanged));
     let mut upstreams: BTreeMap<String, Upstream> = BTreeMap::new();
     for stack in plan.config.levels.iter().flatten() {
-        let own_id = id_in_run(&stack.key());
+        let stack_id = id_in_run(&stack.key());
+
         let mut upstream = Upstream::default();
         for inherited in stack.needs.iter().filter_map(|need| upstreams.get(need)) {
             upstream.all.extend(inherited.all.iter().cloned());
             upstream.barriers.extend(inherited.barriers.iter().cloned());
         }
+
         let producers = stack.needs.iter().filter_map(|need| changing.get(need));
         let needs: BTreeSet<RecordKey> = producers.map(|producer| producer.stack.key().clone()).collect();
         upstream.all.extend(needs.iter().cloned());
 
-        if let Some(deployment) = changing.get(&own_id).filter(|deployment| is_new(deployment)) {
+        if let Some(deployment) = changing.get(&stack_id).filter(|deployment| is_new(deployment)) {
             upstream.barriers.extend(unreferenced(deployment, &needs, &upstream.all));
             if let Some(start) = early_start(deployment, needs, &upstream)? {
                 ask_for_values(&start, &upstream, prepared);
-                prepared.entry(own_id.clone()).or_default().early = Some(start);
+                prepared.entry(stack_id.clone()).or_default().early = Some(start);
             }
-        } else if changing.contains_key(&own_id) {
-            // An update can change what a name stands for, so later stacks do nothing meanwhile.
+        } else if changing.contains_key(&stack_id) {
+            // An update can change which resource a name refers to, so later stacks wait for it.
             upstream.barriers = BTreeSet::from([stack.key()]);
         } else {
             upstream.barriers.extend(upstream.all.iter().cloned());
         }
-        upstreams.insert(own_id, upstream);
+        upstreams.insert(stack_id, upstream);
     }
     Ok(())
 }
@@ -70,7 +79,8 @@ fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
     stack.before(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
 }
 
-/// Returns the stacks on which one depends without taking a value. Nothing tells what it needs of them.
+/// Returns the stacks on which a stack depends without using a value. It is unknown what it needs from them, so they
+/// become barriers.
 fn unreferenced(
     deployment: &Deployment,
     needs: &BTreeSet<RecordKey>,
@@ -84,7 +94,8 @@ fn unreferenced(
 }
 
 fn ask_for_values(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
-    // A stack that offers no value also has to wait before its rollback, because a resource may name one of its own literally.
+    // Even a producer that offers no value gets an empty list. That makes its rollback wait for the early creates,
+    // which may refer to its resources by a literal name.
     for producer in upstream.all.difference(&upstream.barriers) {
         let wanted = start.creates.values().flatten().filter(|value| value.producer == *producer);
         let offers = prepared.entry(id_in_run(producer)).or_default().offers.get_or_insert_default();
@@ -98,53 +109,60 @@ fn early_start(
     upstream: &Upstream,
 ) -> Result<Option<EarlyStart>> {
     let Deployment { stack, planned } = deployment;
-    // A producer may write a parameter on which a condition depends, and a proxy stack has to hold imports before they are used.
+    // No early start if all dependencies are barriers, if a producer may write an SSM parameter on which a condition
+    // depends, or if a proxy stack has to register the imports in CloudFormation before they are used.
     if needs.is_subset(&upstream.barriers)
         || stack.stack.lookups.reads_writable_parameters()
         || planned.plan.proxy.is_some()
     {
         return Ok(None);
     }
+
     let tree = stack.tree()?;
-    // What a macro has made of a template is certain only with all values.
+    // The result of a macro is certain only once all values are known.
     if Expansion::kept_in(&tree)
         .get(StackPath::root())
         .is_some_and(|expansion| expansion.own_macros().next().is_some())
     {
         return Ok(None);
     }
+
     let template = &tree.stack(&StackPath::ROOT)?.template;
-    let of_root =
+    let root_uses =
         stack.own_reads.get("").map(|reads| uses(deployment, reads, &upstream.all)).unwrap_or_default();
     let mut creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>> = BTreeMap::new();
     for step in planned.plan.applies.iter().filter(|step| is_harmless(step, template)) {
         let inherited: Option<Vec<_>> = step.needs.iter().map(|need| creates.get(need)).collect();
         let Some(inherited) = inherited else { continue };
-        let own = of_root.iter().filter(|used| used.is_in(&step.address)).map(|used| &used.key);
-        let values = own.chain(inherited.into_iter().flatten()).cloned().collect();
+        let direct_values = root_uses.iter().filter(|used| used.is_in(&step.address)).map(|used| &used.key);
+        let values = direct_values.chain(inherited.into_iter().flatten()).cloned().collect();
         creates.insert(step.id.clone(), values);
     }
+
     if creates.is_empty() {
         return Ok(None);
     }
+
     let reads = stack.reads();
-    let all = uses(deployment, &reads, &upstream.all);
+    let all_uses = uses(deployment, &reads, &upstream.all);
     Ok(Some(EarlyStart {
         creates,
         barriers: upstream.barriers.clone(),
         needs,
-        exports: all.iter().filter(|used| used.is_export).map(|used| used.key.clone()).collect(),
-        sources: all.iter().map(|used| used.key.producer.clone()).collect(),
+        exports: all_uses.iter().filter(|used| used.is_export).map(|used| used.key.clone()).collect(),
+        sources: all_uses.iter().map(|used| used.key.producer.clone()).collect(),
     }))
 }
 
-/// Whether a create in the root template changes nothing for others, and neither a rollback nor a destroy would leave it.
+/// Whether a resource of the root template affects nothing else when it is created, and is deleted by both a rollback
+/// and a destroy.
 fn is_harmless(step: &Step, template: &Template) -> bool {
     let Some(resource) = template.resources.get(step.address.as_str()) else { return false };
-    let is_own = |role: &Value| role["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id));
+    let is_role_of_template =
+        |role: &Value| role["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id));
     is_passive(&step.type_name, &step.desired)
         && !resource.deletion_policy.is_some_and(DeletionPolicy::retains)
-        && attached_roles(&resource.properties).iter().all(is_own)
+        && attached_roles(&resource.properties).iter().all(is_role_of_template)
 }
 
 /// A value of another stack, with the places that use it.
@@ -160,18 +178,19 @@ impl Use<'_> {
     }
 }
 
-/// Returns those of the reads whose values come from the `upstream` stacks.
+/// Returns the imports and output reads whose values come from the `upstream` stacks.
 fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<RecordKey>) -> Vec<Use<'r>> {
     let imports = &deployment.planned.plan.imports;
     let account = deployment.stack.routing.account.as_str();
     let mut uses = Vec::new();
     for (name, locations) in &reads.exports {
-        let known = imports.exports.get(name).map(|found| &found.producer);
-        if let Some(producer) = known.or_else(|| imports.later_exports.get(name)) {
+        let current_producer = imports.exports.get(name).map(|found| &found.producer);
+        if let Some(producer) = current_producer.or_else(|| imports.later_exports.get(name)) {
             let key = OutputKey { producer: producer.clone(), name: name.to_string() };
             uses.push(Use { key, is_export: true, locations });
         }
     }
+
     for (read, locations) in reads.outputs.iter().filter(|(read, _)| read.other_account(account).is_none()) {
         let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
         uses.push(Use { key, is_export: false, locations });

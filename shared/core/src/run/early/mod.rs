@@ -1,4 +1,5 @@
-//! A new stack creates its passive resources before its producers have ended (requirement P37).
+//! Lets a new stack create passive resources (which affect nothing else) while its *producers*, the stacks that it
+//! depends on, are still deploying (requirement P37). The stack's *turn* comes when they have finished.
 //!
 //! `prepare` [chooses](choose) these resources. The stack then works in rounds. In each, `resolve` writes an [`EarlyPlan`] with the
 //! values that the producers [offer](EarlyValues) so far, and `provision` carries it out until further values exist or the turn of
@@ -17,7 +18,8 @@ pub use self::round::{EarlyPlan, NextStep, ProducerStatus, Producers};
 use crate::references::exports::Published;
 use crate::run::document;
 
-/// The document `early/values.json`: those outputs of a new stack whose resources are finished. Only this run sees them.
+/// The document `early/values.json`: the outputs of a new stack whose resources already exist. Only this run sees
+/// them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EarlyValues {
     pub execution: String,
@@ -27,7 +29,8 @@ pub struct EarlyValues {
 document!(EarlyValues, "early/values.json", execution);
 
 impl EarlyValues {
-    /// Adds values, and returns whether any is new. None leaves, because a consumer may have built on it.
+    /// Adds values, and returns whether any of them is new. No value is ever removed, because a consumer may have
+    /// used it.
     pub fn add(&mut self, more: Published) -> bool {
         let count = self.values.outputs.len();
         self.values.outputs.extend(more.outputs);

@@ -1,4 +1,8 @@
-//! Decides what a stack creates in one round before its turn, and when that round is over.
+//! Decides what a new stack creates in each round of its early start, and when a round is over.
+//!
+//! The stack's *turn* comes when its *producers*, the stacks that it depends on, are deployed. Until then, the
+//! producers *offer* each output as soon as it exists. In each round, `resolve` plans the resources whose values are
+//! available, and `provision` creates them. *Barriers* are the stacks that have to finish before the first round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,19 +19,19 @@ use crate::run::documents::plan::PlanDocument;
 use crate::run::plan::Deployment;
 use crate::run::{Document as _, StackRef, document};
 
-/// Each round adds events to the history of the execution, which has to hold those of a hundred stacks.
+/// The limit of rounds. Each round adds events to the execution history, which has to fit a hundred stacks.
 const MOST_ROUNDS: usize = 6;
 
-/// How far a stack is that comes before another one.
+/// The progress of a producer.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ProducerStatus {
-    /// It has not ended, and offers these values.
+    /// The producer is still deploying, and offers these values.
     Pending(Box<Published>),
     Succeeded,
     Failed,
 }
 
-/// The statuses of the stacks before one, as far as they were read.
+/// The statuses of the producers of one stack, as far as they were read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Producers(pub BTreeMap<RecordKey, ProducerStatus>);
 
@@ -52,25 +56,25 @@ impl Producers {
 /// What follows a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextStep {
-    /// Further resources have their values.
+    /// Another round follows, because the values of more resources are available.
     Round,
     /// The stack waits for its turn, which may have come already, or may never come.
     Turn,
 }
 
 impl EarlyStart {
-    /// Returns the stacks whose progress lets this one do more.
+    /// Returns the stacks whose status has to be polled, because their progress lets this stack do more.
     pub fn watched(&self) -> BTreeSet<RecordKey> {
         let sources = self.sources.iter().map(lock_of);
         sources.chain(self.needs.iter().chain(&self.barriers).cloned()).collect()
     }
 
-    /// Whether the early creates need a value of a stack.
+    /// Whether the early creates need a value of the stack `key`.
     pub fn needs_values_of(&self, key: &RecordKey) -> bool {
         self.creates.values().flatten().any(|value| value.producer == *key)
     }
 
-    /// Whether the turn of the stack has come, or will not come.
+    /// Whether the early start is over: all producers have succeeded, or one has failed.
     pub fn is_over(&self, producers: &Producers) -> bool {
         producers.0.values().any(|status| *status == ProducerStatus::Failed)
             || self.needs.iter().chain(&self.barriers).all(|key| producers.has_succeeded(key))
@@ -85,7 +89,8 @@ impl EarlyStart {
         ready.map(|(id, _)| id.clone()).collect()
     }
 
-    /// Returns the values of the producers that have not ended. Those of the others are on record.
+    /// Returns the offered values of the unfinished producers. The values of finished producers are in their state
+    /// records.
     pub fn pending_stacks(&self, producers: &Producers) -> PlannedStacks {
         let mut stacks = PlannedStacks::default();
         for key in self.sources.iter().filter(|key| !producers.has_succeeded(&lock_of(key))) {
@@ -96,7 +101,7 @@ impl EarlyStart {
         stacks
     }
 
-    /// Leaves in the plan of a stack only what concerns its early creates. Exports and nested stacks wait for the turn.
+    /// Reduces the plan of a stack to its early creates. Exports and nested stacks wait for the turn.
     pub fn narrow(&self, deployment: &mut Deployment) {
         let Deployment { stack, planned } = deployment;
         let plan = &mut planned.plan;
@@ -105,7 +110,8 @@ impl EarlyStart {
         planned.parts.retain(|path, _| path.is_empty());
         for part in planned.parts.values_mut() {
             part.difference = Difference::default();
-            // The record has no import yet from some producers. If the run dies, a destroy still has to know their order.
+            // The record has no import from some producers yet. So all dependencies are recorded explicitly: if the
+            // run dies, a destroy still has to know the order of the stacks.
             part.reads.depends_on = Imported::default().unread(&stack.stack.inputs.config.depends_on);
         }
     }
@@ -141,7 +147,7 @@ impl EarlyPlan {
         self.round + 1 >= MOST_ROUNDS || self.ready.len() == self.start.creates.len()
     }
 
-    /// Returns what follows, if the round is over because of the producers.
+    /// Returns what follows this round, or `None` if the producers have made no progress that ends it.
     pub fn next_step(&self, producers: &Producers) -> Option<NextStep> {
         if self.start.is_over(producers) {
             return Some(NextStep::Turn);

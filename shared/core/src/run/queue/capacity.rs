@@ -1,7 +1,9 @@
-//! How many stacks a run may work on at once, so that the handlers of their custom resources still get to run.
+//! Limits how many stacks a run works on at once, according to the account's quota of concurrent Lambda executions.
+//!
+//! If cdkd's own functions used up the quota, the handlers of custom resources for which they wait could never start.
 
-/// The most stacks that a `Map` works on at once.
-const MOST: u64 = 40;
+/// The most stacks that a `Map` state of Step Functions works on at once.
+const MAX_STACKS_AT_ONCE: u64 = 40;
 /// The concurrent executions of Lambda that one stack may need: its function, a handler, and the function that CDK's provider
 /// framework calls from that handler.
 const PER_STACK: u64 = 3;
@@ -13,9 +15,10 @@ pub fn may_exceed_quota(stacks: usize) -> bool {
     stacks as u64 > LOWEST_QUOTA / PER_STACK
 }
 
-/// Returns how many stacks fit into the concurrent executions that no function has reserved, or `None` if they are no limit.
+/// Returns how many stacks fit into the unreserved concurrent executions, or `None` if the quota is high enough for
+/// the maximum.
 pub fn stacks_at_once(unreserved: u64) -> Option<u64> {
-    Some((unreserved / PER_STACK).max(1)).filter(|stacks| *stacks < MOST)
+    Some((unreserved / PER_STACK).max(1)).filter(|stacks| *stacks < MAX_STACKS_AT_ONCE)
 }
 
 #[cfg(test)]

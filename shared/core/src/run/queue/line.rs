@@ -1,9 +1,8 @@
-//! Runs that want the same stack wait in line. They get it in the order in which they were started (requirement
-//! L18).
+//! The queue of runs that want the same stack. They get it in the order in which they were started (requirement L18).
 //!
-//! A run that has to wait stores a [`WaitingRun`] in the state bucket. Its state machine pauses, invokes
-//! `begin` again, and [`decide`] says each time what comes next. A waiting run holds no lock. The line only
-//! keeps the order: that two runs never work on one stack is up to the locks alone.
+//! A run that has to wait stores a [`WaitingRun`] in the state bucket. Its state machine pauses and invokes the step
+//! `begin` again, and [`decide`] says each time what comes next. A waiting run holds no lock. The queue only keeps
+//! the order; the locks alone ensure that two runs never work on one stack.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,14 +19,16 @@ use crate::state::lock::Liveness;
 use crate::text::format_time;
 use crate::timestamp::{Timestamp, whole_seconds};
 
-/// The shortest and the longest pause between two polls, in seconds.
-const PAUSES: (u64, u64) = (2, 60);
+/// The shortest pause between two polls, in seconds.
+const SHORTEST_PAUSE: u64 = 2;
+/// The longest pause between two polls, in seconds.
+const LONGEST_PAUSE: u64 = 60;
 
-/// How long a run counts after its time is over. It polls once more at the end of its time,
-/// and then it is gone, unless its document could not be removed.
+/// How long others still wait for a run after its deadline. The run polls once more at its deadline, and then removes
+/// its document, but that removal may fail.
 const GRACE: Duration = Duration::from_mins(5);
 
-/// The place of a run in line. Places sort in the order in which the runs were started.
+/// The position of a run in the queue. Positions sort in the order in which the runs were started.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// When the execution was started, by the clock of Step Functions.
@@ -42,7 +43,7 @@ impl Position {
         format!("cdkd-line/{prefix}/")
     }
 
-    /// Returns the key of the run's document. Keys sort in the order of the places.
+    /// Returns the key of the run's document. Keys sort like positions.
     pub fn key(&self, prefix: &str) -> String {
         format!("{}{:015}/{}.json", Self::folder(prefix), self.started.as_millis(), self.execution)
     }
@@ -65,13 +66,13 @@ pub struct WaitingRun {
     pub stacks: Vec<RecordKey>,
     /// When the run asked for its stacks for the first time.
     pub since: Timestamp,
-    /// When its time is over.
+    /// The deadline, at which the run stops waiting.
     pub until: Timestamp,
     pub supersede: bool,
     /// The ARN of the execution that replaces this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded_by: Option<String>,
-    /// Whether the run still publishes its assets. It has its place already, but its time to wait has not begun.
+    /// Whether the run is still publishing its assets. It has its position already, but its timeout has not started.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_publishing: bool,
     /// The execution or the tool that its [`WaitNotice`] names.
@@ -79,7 +80,7 @@ pub struct WaitingRun {
     pub waits_for: Option<String>,
 }
 
-/// The document `waiting.json`, which tells whoever follows a run why it does not begin.
+/// The document `waiting.json`, which tells clients that watch a run why it has not begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitNotice {
     pub execution: String,
@@ -91,11 +92,11 @@ document!(WaitNotice, "waiting.json", execution);
 /// What a run does next to get its stacks.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Turn {
-    /// Nobody stands before the run, so it tries to take its locks.
+    /// No other run is ahead, so the run tries to take its locks.
     TakeLocks,
     /// Ask Step Functions whether this execution still runs, and decide again.
     Ask(Position),
-    /// Pause, and poll again. `reason` says who has the stacks, or stands before the run.
+    /// Pause, and poll again. `reason` says who has the stacks, or is ahead in the queue.
     Wait { seconds: u32, reason: Error },
     /// The run ends with `StackLocked` or `Superseded`.
     End(Error),
@@ -129,7 +130,8 @@ impl WaitingRun {
         }
     }
 
-    /// Creates the document of a deploy that has yet to read its assembly. It may want any stack, so it counts only for a short time.
+    /// Creates the document of a deploy that has not read its assembly yet. It may want any stack, so it blocks
+    /// others only for a short time.
     pub fn while_reading(position: Position, now: Timestamp) -> Self {
         Self { until: now, ..Self::while_publishing(position, Vec::new(), now) }
     }
@@ -138,13 +140,15 @@ impl WaitingRun {
         self.stacks.is_empty()
     }
 
-    /// Creates the document of a deploy that has yet to publish its assets. It replaces no other run, because that may still fail.
+    /// Creates the document of a deploy that has not published its assets yet. It supersedes no other run, because
+    /// publishing may still fail.
     pub fn while_publishing(position: Position, stacks: Vec<RecordKey>, now: Timestamp) -> Self {
         let timeout = LockTimeout { lock_wait_seconds: LONGEST_WAIT, supersede: false };
         Self { is_publishing: true, ..Self::new(position, RunOperation::Deploy, stacks, timeout, now) }
     }
 
-    /// Returns this new document with what an earlier one of the same run has settled. The stacks are looked up each time.
+    /// Merges this new document with the one from the run's previous poll. The stacks are always the new ones. The
+    /// times stay, unless the run was still publishing.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
         if earlier.is_publishing {
@@ -172,7 +176,8 @@ impl WaitingRun {
 
     /// Whether this run has to wait for another one, if that one still runs.
     pub fn is_behind(&self, other: &Self, now: Timestamp) -> bool {
-        // No run fails because of one that may have nothing to do with it.
+        // A run that is still reading may want other stacks. So this run stops waiting for it at its own deadline,
+        // instead of failing.
         let may_want_the_same = other.is_reading() && now < self.until;
 
         other.position < self.position
@@ -187,14 +192,14 @@ impl WaitingRun {
     /// so it polls more often.
     fn pause(&self, is_first: bool, now: Timestamp) -> u32 {
         let waited = now.since(self.since).as_secs();
-        let pause = (waited / if is_first { 60 } else { 30 }).clamp(PAUSES.0, PAUSES.1);
-        // The run polls once more when its time is over.
+        let pause = (waited / if is_first { 60 } else { 30 }).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        // The run polls once more at its deadline.
         let left = whole_seconds(self.until.since(now));
         u32::try_from(pause.min(left)).unwrap_or(1)
     }
 
-    /// Creates the error for a run that does not wait any longer. `reason` says who has its stacks, or stands
-    /// before it.
+    /// Creates the error for a run whose deadline has passed. `reason` says who has its stacks, or is ahead in the
+    /// queue.
     fn out_of_time(&self, reason: &Error) -> Error {
         let waited = self.until.since(self.since).as_secs();
         let (message, more) = match waited {
@@ -231,6 +236,7 @@ impl WaitingRun {
         .detail("holder", execution.as_str())
         .detail("operation", first.operation.name())
         .detail("since", first.since);
+
         match self.common_stack(first) {
             Some(key) => error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str()),
             None => error,
@@ -246,33 +252,35 @@ impl WaitingRun {
 
 /// Decides what a run does next to get its stacks.
 ///
-/// `others` are the runs that wait. `asked` has those that Step Functions was asked about. `locked` is the
-/// error with which the run has just failed to take its locks, if it has tried.
+/// `others` are the other waiting runs. `asked` says for some of them whether Step Functions still runs them.
+/// `locked` is the error with which the run has just failed to take its locks, if it has tried.
 pub fn decide(
-    own: &WaitingRun,
+    this_run: &WaitingRun,
     others: &[WaitingRun],
     asked: &BTreeMap<Position, Liveness>,
     locked: Option<&Error>,
     now: Timestamp,
 ) -> Turn {
-    if let Some(by) = &own.superseded_by {
+    if let Some(by) = &this_run.superseded_by {
         return Turn::End(WaitingRun::superseded(by));
     }
+
     let has_ended = |other: &WaitingRun| asked.get(&other.position) == Some(&Liveness::Ended);
-    let before = others.iter().filter(|other| own.is_behind(other, now) && !has_ended(other));
-    let first = before.min_by_key(|other| &other.position);
+    let ahead = others.iter().filter(|other| this_run.is_behind(other, now) && !has_ended(other));
+    let first = ahead.min_by_key(|other| &other.position);
     let reason = match (locked, first) {
         (Some(locked), _) => locked.clone(),
         (None, None) => return Turn::TakeLocks,
         (None, Some(first)) if !asked.contains_key(&first.position) => {
             return Turn::Ask(first.position.clone());
         }
-        (None, Some(first)) => own.comes_after(first),
+        (None, Some(first)) => this_run.comes_after(first),
     };
-    if now >= own.until {
-        return Turn::End(own.out_of_time(&reason));
+
+    if now >= this_run.until {
+        return Turn::End(this_run.out_of_time(&reason));
     }
-    Turn::Wait { seconds: own.pause(first.is_none(), now), reason }
+    Turn::Wait { seconds: this_run.pause(first.is_none(), now), reason }
 }
 
 #[cfg(test)]

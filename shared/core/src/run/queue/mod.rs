@@ -1,7 +1,10 @@
 //! The order in which runs get a stack, and in which the stacks of one run start.
 //!
-//! `line` orders the runs, and `turn` the stacks, together with `statemachine/expressions.yaml`. `waves` divides a large run, and
-//! `capacity` limits how many stacks work at once.
+//! - `line` queues the runs that want the same stack.
+//! - `turn` lets a stack wait for other stacks of its run, together with `statemachine/expressions.yaml`.
+//! - `order` computes the order of deletes.
+//! - `waves` divides a large run into several executions.
+//! - `capacity` limits how many stacks work at once.
 
 pub mod capacity;
 pub mod line;

@@ -1,8 +1,8 @@
-//! Orders the stacks of a run by the references that are *on record*, consumers first. A deploy cleans up in
-//! this order, and a destroy deletes in it.
+//! Computes the order in which the stacks of a run delete resources: consumers first, then their producers. The
+//! clean-up of a deploy and a destroy both use it.
 //!
-//! The references in templates may differ. They decide the order in which a deploy creates and updates, which
-//! is the order of the assembly.
+//! This order follows the references in the *state records*, which say what the deployed resources still use. Creates
+//! and updates follow the references in the templates instead, which is the order of the assembly.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
 /// A stack, and the stacks of the run that it uses.
 pub type Needs<'u> = (&'u RecordKey, Vec<&'u RecordKey>);
 
-/// The positions of stacks, each with that of one which it uses.
+/// Edges between stacks, as (index of the user, index of the stack that it uses).
 type Pairs = BTreeSet<(usize, usize)>;
 
 /// Which stacks of a run use which others. There is never a cycle.
@@ -40,13 +40,14 @@ pub struct Uses {
 }
 
 impl Uses {
-    /// Reads from the records which stacks use which others. A nested stack counts as its root.
+    /// Builds the graph from the state records. A nested stack is treated as its root stack.
     ///
-    /// Records of stacks outside the run are ignored. So are records that do not say what they import (requirement E35)
-    /// and entries that cannot be read, because the scan for consumers protects the producers, not this order.
+    /// Records of stacks outside the run are ignored. So are records that do not say what they import (requirement
+    /// E35) and entries that cannot be read: producers are protected by the scan for consumers, not by this order.
     ///
-    /// References are added in the order of the keys: imports, then resources that are held in other ways, then unfinished moves, then
-    /// reads of outputs, then mere dependencies. One that would close a cycle is ignored.
+    /// Edges are added by priority, and one that would close a cycle is ignored: imports, then resources whose values
+    /// are used in other ways, then unfinished moves, then reads of outputs, then declared dependencies. Edges of the
+    /// same kind are added in the order of the keys.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r Record)>,
@@ -57,7 +58,7 @@ impl Uses {
         let position = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
         let source = |stack: &str, region: &str| position(&RecordKey::parse(stack, region).ok()?);
 
-        let [mut strong, mut returning, mut moving, mut weak, mut declared] =
+        let [mut by_import, mut by_reversed_move, mut by_move, mut by_output_read, mut by_dependency] =
             std::array::from_fn(|_| BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((position(key)?, record))).collect();
@@ -67,51 +68,67 @@ impl Uses {
             (Pairs::new(), Pairs::new())
         };
 
-        // A destroy withdraws all exports before its first delete, so that any other edge may go before theirs.
+        // A destroy removes all exports before its first delete, so the edges of exported values get the lowest
+        // priority there.
         if operation != RunOperation::Destroy {
             held.append(&mut exported);
         }
 
-        let after_moves = readers_of_moved_resources(&records);
+        let by_moved_output = readers_of_moved_resources(&records);
         for &(user, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let sources =
                 imports.iter().filter_map(|import| source(&import.source_stack, &import.source_region));
-            strong.extend(sources.map(|producer| (user, producer)));
+            by_import.extend(sources.map(|producer| (user, producer)));
 
-            // The old stack of a move has to let go before the new one may delete the resource.
+            // The old stack of a move has to give up the resource before the new stack may delete it.
             let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
             let region = stacks[user].region.as_str();
-            moving.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
+            by_move.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
             if operation == RunOperation::Destroy {
-                // A destroy reverses such a move, so the old stack has the resource.
+                // A destroy reverses an unfinished move, so the new stack uses a resource of the old one.
                 let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
                 let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
-                returning.extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
+                by_reversed_move
+                    .extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
             }
 
             let outputs = record.reads::<OutputRead>().unwrap_or_default();
             let sources = outputs.iter().filter_map(|read| source(&read.source_stack, &read.source_region));
-            weak.extend(sources.map(|producer| (user, producer)));
+            by_output_read.extend(sources.map(|producer| (user, producer)));
 
             let dependencies = record.reads::<Dependency>().unwrap_or_default();
             let sources = dependencies
                 .iter()
                 .filter_map(|dependency| source(&dependency.source_stack, &dependency.source_region));
-            declared.extend(sources.map(|producer| (user, producer)));
+            by_dependency.extend(sources.map(|producer| (user, producer)));
         }
 
-        // An old stack that needs the new one still goes first, unless something there is built on what has moved.
-        returning.retain(|&(new, old)| {
-            let is_needed = weak.contains(&(old, new)) || declared.contains(&(old, new));
-            !is_needed || records.iter().any(|(at, record)| *at == new && builds_on_arrivals(record))
+        // If the old stack reads from the new one or depends on it, the old stack still goes first, unless a resource
+        // of the new stack depends on a moved one.
+        by_reversed_move.retain(|&(new, old)| {
+            let is_needed = by_output_read.contains(&(old, new)) || by_dependency.contains(&(old, new));
+            !is_needed
+                || records
+                    .iter()
+                    .any(|(stack_index, record)| *stack_index == new && builds_on_arrivals(record))
         });
 
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
-        for (user, producer) in
-            [strong, returning, held, moving, weak, after_moves, declared, exported].into_iter().flatten()
+        for (user, producer) in [
+            by_import,
+            by_reversed_move,
+            held,
+            by_move,
+            by_output_read,
+            by_moved_output,
+            by_dependency,
+            exported,
+        ]
+        .into_iter()
+        .flatten()
         {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
@@ -139,27 +156,27 @@ impl Uses {
 
     /// Returns the stacks of the run that use this one, and its rank.
     pub fn users_and_rank(&self, key: &RecordKey) -> (Vec<&RecordKey>, usize) {
-        let Ok(at) = self.stacks.binary_search(key) else { return (Vec::new(), 0) };
-        (self.named(&self.users[at]), self.ranks[at])
+        let Ok(stack_index) = self.stacks.binary_search(key) else { return (Vec::new(), 0) };
+        (self.named(&self.users[stack_index]), self.ranks[stack_index])
     }
 
     /// Returns the stacks in levels, consumers first. A level has the stacks of one rank in the order of
     /// their keys, each with the stacks that it uses. Those that it also uses through others are left out.
     pub fn levels(&self) -> Vec<Vec<Needs<'_>>> {
         let mut levels = vec![Vec::new(); self.ranks.iter().max().map_or(0, |highest| highest + 1)];
-        for (at, key) in self.stacks.iter().enumerate() {
-            levels[self.ranks[at]].push((key, self.named(&self.direct(at))));
+        for (stack_index, key) in self.stacks.iter().enumerate() {
+            levels[self.ranks[stack_index]].push((key, self.named(&self.direct(stack_index))));
         }
         levels
     }
 
     fn named(&self, positions: &BTreeSet<usize>) -> Vec<&RecordKey> {
-        positions.iter().map(|at| &self.stacks[*at]).collect()
+        positions.iter().map(|stack_index| &self.stacks[*stack_index]).collect()
     }
 
     /// Returns the stacks that a stack uses, without those that it also uses through others.
-    fn direct(&self, at: usize) -> BTreeSet<usize> {
-        let all = &self.producers[at];
+    fn direct(&self, stack_index: usize) -> BTreeSet<usize> {
+        let all = &self.producers[stack_index];
         let indirect = |index: usize| all.iter().any(|other| *other != index && self.reaches(*other, index));
         all.iter().copied().filter(|other| !indirect(*other)).collect()
     }
@@ -175,22 +192,23 @@ impl Uses {
         if self.reaches(user, producer) {
             return;
         }
-        let mut below = self.reach[producer].clone();
-        below.insert(producer);
-        for (at, reach) in self.reach.iter_mut().enumerate() {
-            if at == user || reach.contains(&user) {
-                reach.extend(&below);
+        let mut reached = self.reach[producer].clone();
+        reached.insert(producer);
+        for (stack_index, reach) in self.reach.iter_mut().enumerate() {
+            if stack_index == user || reach.contains(&user) {
+                reach.extend(&reached);
             }
         }
     }
 
     fn rank(&self) -> Vec<usize> {
-        // A stack reaches more stacks than any that it uses. So in this order, its users come before it.
+        // A stack reaches more stacks than any stack that it uses. So this sort puts the users of a stack before it.
         let mut order: Vec<usize> = (0..self.stacks.len()).collect();
-        order.sort_by_key(|at| Reverse(self.reach[*at].len()));
+        order.sort_by_key(|stack_index| Reverse(self.reach[*stack_index].len()));
         let mut ranks = vec![0_usize; self.stacks.len()];
-        for at in order {
-            ranks[at] = self.users[at].iter().map(|user| ranks[*user] + 1).max().unwrap_or(0);
+        for stack_index in order {
+            ranks[stack_index] =
+                self.users[stack_index].iter().map(|user| ranks[*user] + 1).max().unwrap_or(0);
         }
         ranks
     }
@@ -199,46 +217,56 @@ impl Uses {
 /// Whether one of a stack's own resources depends on one that is moving in.
 fn builds_on_arrivals(record: &Record) -> bool {
     let arrivals: BTreeSet<&ResourceAddress> = record.arrived_resources().collect();
-    let mut own =
+    let mut others =
         record.resource_states().chain(record.pending_resources()).filter(|(id, _)| !arrivals.contains(id));
-    own.any(|(_, state)| state.depends_on().any(|id| arrivals.contains(id)))
+    others.any(|(_, state)| state.depends_on().any(|id| arrivals.contains(id)))
 }
 
-/// Returns the positions of the stacks that hold a resource, each with that of its owner. The value may have come through other
-/// stacks, or from CloudFormation, and the resource may have moved since. The second set has the stacks that export such a value.
+/// Returns two sets of edges to the stack that owns a resource: from the stacks that use a value of the resource, and
+/// from the stacks that export such a value. The value may have come through other stacks or from CloudFormation, and
+/// the resource may have moved since.
 fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (Pairs, Pairs) {
-    let region = |at: usize| stacks.get(at).map(|key| &key.region);
+    let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
     let mut owners = BTreeMap::new();
     let mut exporters = BTreeMap::new();
-    for &(at, record) in records {
+    for &(stack_index, record) in records {
         let moved = record
             .resource_states()
             .chain(record.pending_resources())
             .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
-        for own in record.exposed() {
-            owners.entry((region(at), own)).or_insert(at);
+
+        for exposed_resource in record.exposed() {
+            owners.entry((region(stack_index), exposed_resource)).or_insert(stack_index);
         }
-        owners.extend(moved.map(|(_, state)| ((region(at), fingerprint(state)), at)));
-        exporters.extend(record.reserved_names().into_iter().map(|name| ((region(at), name), at)));
+
+        owners.extend(moved.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
+        exporters.extend(
+            record.reserved_names().into_iter().map(|name| ((region(stack_index), name), stack_index)),
+        );
     }
+
     let mut held = Pairs::new();
     let mut exported = Pairs::new();
-    for &(at, record) in records {
+    for &(stack_index, record) in records {
         for (pairs, values) in
             [(&mut held, holds::on_record(record)), (&mut exported, record.origins().clone())]
         {
             let resources = values.into_values().flatten().flat_map(|held| held.resources);
-            let of_resources = resources.filter_map(|(resource, _)| owners.get(&(region(at), resource)));
-            pairs.extend(of_resources.map(|owner| (at, *owner)));
+            let resource_owners =
+                resources.filter_map(|(resource, _)| owners.get(&(region(stack_index), resource)));
+            pairs.extend(resource_owners.map(|owner| (stack_index, *owner)));
         }
+
         let names = record.reads::<CfnImport>().unwrap_or_default().into_iter();
-        let of_names = names.filter_map(|import| exporters.get(&(region(at), import.export_name.into())));
-        held.extend(of_names.map(|owner| (at, *owner)));
+        let export_owners =
+            names.filter_map(|import| exporters.get(&(region(stack_index), import.export_name.into())));
+        held.extend(export_owners.map(|owner| (stack_index, *owner)));
     }
     (held, exported)
 }
 
-/// Returns the readers whose values name a resource that has moved since, each with the new stack of that resource.
+/// Returns an edge from each stack that has read an output to the stack to which the resource behind that output has
+/// moved.
 fn readers_of_moved_resources(records: &[(usize, &Record)]) -> Pairs {
     let mut pairs = Pairs::new();
     for &(owner, record) in records {
@@ -247,6 +275,7 @@ fn readers_of_moved_resources(records: &[(usize, &Record)]) -> Pairs {
         if values.is_empty() {
             continue;
         }
+
         for &(reader, record) in records {
             let Ok(reads) = Reads::from_record(record) else { continue };
             if reads.output_reads.iter().any(|read| values.iter().any(|held| reads.may_have(read, held))) {

@@ -1,8 +1,10 @@
-//! A stack takes its turn as soon as the stacks before it are through, whatever the other stacks of the run do.
+//! Lets a stack start (take its *turn*) as soon as the stacks that it depends on have finished, whatever the other
+//! stacks of the run do.
 //!
-//! The iterations of a `Map` state cannot see each other. So one that has to wait stores its task token ([`Waiter`]), and one
-//! that ends stores how ([`Signal`]). Each writes its own document before it reads those of the others, so at least one of them
-//! sees that the wait is over, and hands the token back to Step Functions. No function runs in the meantime.
+//! Each stack is one iteration of a Step Functions `Map` state, and iterations cannot see each other. So a stack that
+//! has to wait stores its task token ([`Waiter`]), and a stack that ends stores its outcome ([`Signal`]). Each writes
+//! its own document before it reads those of the others. So at least one of them sees that the wait is over, and
+//! returns the token to Step Functions. No function runs in the meantime.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +47,7 @@ pub struct Waiter {
 
 document!(Waiter, "waiter.json", execution);
 
-/// The document of a stack that is through with a phase.
+/// The document of a stack that has finished a phase.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signal {
     pub execution: String,
@@ -54,10 +56,16 @@ pub struct Signal {
 
 document!(Signal, "signal.json", execution);
 
-/// Returns whether a stack may go on, or `None` if it has to wait. `before` says for each stack before it whether that has
-/// succeeded, if it is through.
+/// Returns whether a stack may start, or `None` if it has to wait. `before` has the outcome of each stack that it
+/// waits for: whether that stack succeeded, or `None` if it has not finished.
 pub fn may_go(before: &[Option<bool>]) -> Option<bool> {
-    if before.contains(&Some(false)) { Some(false) } else { (!before.contains(&None)).then_some(true) }
+    if before.contains(&Some(false)) {
+        return Some(false);
+    }
+    if before.contains(&None) {
+        return None;
+    }
+    Some(true)
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
-//! The stacks of a run that is too large for the variables, the payloads and the history of one execution.
+//! Divides a large run into *waves*, because its stacks do not fit into the variables, payloads and history of one
+//! Step Functions execution. Each wave is a child execution with up to 100 stacks.
 //!
-//! The state machine of such a run has empty lists. A document has them instead: [`WaveQueue::complete`] puts them into the payload of
-//! a step, and [`WaveQueue::absorb`] takes them out of its response. The stacks get their turns in waves, each of which is an
-//! execution of its own. What this decides for a wave, `statemachine/expressions.yaml` decides for a small run.
+//! The state machine of such a run has empty lists of stacks, and a document in S3, the [`WaveQueue`], has them
+//! instead. [`WaveQueue::complete`] puts the lists into the payload of a step, and [`WaveQueue::absorb`] takes them
+//! out of its response. [`WaveQueue::next_wave`] picks the next stacks. For a small run,
+//! `statemachine/expressions.yaml` makes the same decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +19,13 @@ use crate::run::documents::config::StackOfLevel;
 use crate::run::documents::result::{Outcome, StackSummary};
 use crate::run::{Document as _, StackRef, document, id_in_run};
 
-/// The most stacks of a run, and of one that takes them over from CloudFormation.
+/// The most stacks of a run, and below, of an adoption from CloudFormation.
 pub const MOST_STACKS: usize = 1000;
 pub const MOST_ADOPTED: usize = 400;
 /// The most stacks of a wave, and of a run that needs no waves.
 pub const STACKS_PER_WAVE: usize = 100;
-/// The most bytes for the levels of a run without waves. Its variables have them several times.
+/// The most bytes for the `levels` (the ordered stacks) of a run without waves. The state machine's variables hold
+/// them several times.
 const BYTES_OF_LEVELS: usize = 70_000;
 /// The most bytes for the stacks of a wave, and for the summaries in the output of an execution.
 const BYTES_OF_STACKS: usize = 100_000;
@@ -52,7 +55,8 @@ pub enum Pass {
     Destroy,
 }
 
-/// The document `roster-{digest}.json`. Each step writes a new one, so that another try of it finds the old one.
+/// The document `roster-{digest}.json`. Each step writes a new one, so that a retry of the step still finds the old
+/// one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WaveQueue {
@@ -72,17 +76,17 @@ document!(WaveQueue, "roster", execution);
 struct Entry {
     r#ref: StackRef,
     needs: Vec<String>,
-    /// The place in the order of the clean-up, and the stacks whose records import from this one.
+    /// The position in the order of the clean-up. `users` are the stacks whose records import from this one.
     rank: usize,
     users: Vec<String>,
     row: Option<StackSummary>,
     progress: Progress,
-    /// Whether the stack was in a wave of the current pass, or was passed over.
+    /// Whether the stack was in a wave of the current pass, or was skipped.
     had_turn: bool,
 }
 
 impl Entry {
-    /// Whether nothing in the stack can have a value that this run has produced.
+    /// Whether the stack is certain to use no value that this run has produced.
     fn is_as_before(&self) -> bool {
         self.progress != Progress::Held && self.row.as_ref().is_none_or(|row| row.outcome != Outcome::Failed)
     }
@@ -103,16 +107,18 @@ enum Progress {
     Done,
 }
 
-/// A stack in a wave, as the steps of a `Map` take it.
+/// A stack in a wave, as an item of the `Map` state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Item {
     pub id: String,
     pub r#ref: StackRef,
+    /// The stacks of the same wave for which this stack waits.
     pub after: Vec<String>,
+    /// The stacks of the same wave that wait for this stack.
     pub followers: Vec<String>,
-    /// In a clean-up: whether nothing has ruled it out so far.
+    /// In a clean-up: whether the stack may delete, as far as the earlier waves show.
     pub cleaned: bool,
-    /// In a rollback: whether a stack of an earlier wave may still use its new resources.
+    /// In a rollback: whether a stack of an earlier wave may still use the new resources of this stack.
     #[serde(rename = "isNeeded", skip_serializing_if = "std::ops::Not::not")]
     pub is_needed: bool,
 }
@@ -121,7 +127,7 @@ pub struct Item {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StackEnd {
-    /// A failed recovery has none.
+    /// The stack. It is missing after a failed recovery.
     pub r#ref: Option<StackRef>,
     pub succeeded: bool,
     pub held: Option<String>,
@@ -149,6 +155,7 @@ impl WaveQueue {
         if (count <= per_wave || response["publishOnly"] == true) && bytes(levels) <= BYTES_OF_LEVELS {
             return Ok(None);
         }
+
         let entry = |StackOfLevel { stack, region, needs }| {
             let key = RecordKey::new(stack, region);
             let r#ref = StackRef::from(&key);
@@ -160,10 +167,10 @@ impl WaveQueue {
         Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
     }
 
-    /// Fills the lists of a payload. Its field `which` says if it is not about all stacks.
+    /// Fills the lists of a payload. The payload's field `which` may select a subset of the stacks.
     pub fn complete(&self, payload: &mut Value) {
-        let refs = |is_meant: fn(&Entry) -> bool| -> Value {
-            self.stacks.values().filter(|entry| is_meant(entry)).map(|entry| json!(entry.r#ref)).collect()
+        let refs = |is_selected: fn(&Entry) -> bool| -> Value {
+            self.stacks.values().filter(|entry| is_selected(entry)).map(|entry| json!(entry.r#ref)).collect()
         };
         if payload.get("stacks").is_some() {
             payload["stacks"] = match payload["which"].as_str() {
@@ -173,6 +180,7 @@ impl WaveQueue {
                 _ => refs(|_| true),
             };
         }
+
         if let Some(rows) = payload.get_mut("rows") {
             let not_started = |entry: &Entry| StackSummary::new(&entry.r#ref.key(), Outcome::NotStarted);
             let row = |entry: &Entry| json!(entry.row.clone().unwrap_or_else(|| not_started(entry)));
@@ -180,7 +188,8 @@ impl WaveQueue {
         }
     }
 
-    /// Takes the lists out of a response. Those of which the state machine asks whether they are empty keep their first item.
+    /// Moves the lists of a response into the queue. A list that the state machine tests for emptiness keeps its
+    /// first item.
     pub fn absorb(&mut self, response: &mut Value) -> Result<()> {
         let mut take = |field: &str, keep: usize| match response.get_mut(field) {
             Some(Value::Array(items)) => {
@@ -189,6 +198,7 @@ impl WaveQueue {
             }
             _ => Vec::new(),
         };
+
         take("levels", 0);
         for stack in take("stacks", 0) {
             let Locked { r#ref, rank, users } = match stack.get("ref") {
@@ -200,20 +210,24 @@ impl WaveQueue {
             entry.rank = rank;
             entry.users = users;
         }
+
         for stack in take("publish", 1) {
             self.publish.push(parse(&stack)?);
         }
+
         for row in take("unchanged", 1) {
             let row: StackSummary = parse(&row)?;
             let entry = self.entry(&row.key())?;
             entry.row = Some(row);
             entry.progress = Progress::Done;
         }
+
         if let Some(needs) = response.as_object_mut().and_then(|fields| fields.shift_remove("needs")) {
             for (id, needs) in parse::<BTreeMap<String, Vec<String>>>(&needs)? {
                 self.stacks.entry(id).and_modify(|entry| entry.needs = needs);
             }
         }
+
         if let Some(output) = response.get_mut("answer") {
             shorten(output);
         }
@@ -243,8 +257,8 @@ impl WaveQueue {
         Ok(())
     }
 
-    /// Returns the next wave with its pass. It is empty if all stacks are through. After a deploy, its clean-up follows, and
-    /// after a restore the rest of the rollback.
+    /// Returns the next wave with its pass. The wave is empty if all stacks have finished. The pass `CleanUp` follows
+    /// `Deploy`, and `Undo` follows `Restore`.
     pub fn next_wave(&mut self, pass: Pass, per_wave: usize) -> (Pass, Vec<Item>) {
         let wave = self.next_wave_of(pass, per_wave);
         match pass {
@@ -254,7 +268,7 @@ impl WaveQueue {
         }
     }
 
-    /// Returns the next wave of a pass. It is empty if all stacks are through with that.
+    /// Returns the next wave of one pass. The wave is empty if all stacks have finished that pass.
     pub fn next_wave_of(&mut self, pass: Pass, per_wave: usize) -> Vec<Item> {
         if self.pass.replace(pass) != Some(pass) {
             self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
@@ -262,31 +276,31 @@ impl WaveQueue {
 
         let mut wave = Vec::<Item>::new();
         let mut size = 0;
-        let needing = self.needing();
+        let dependents = self.dependents();
         for id in self.waiting(pass) {
             let entry = &self.stacks[&id];
-            let needing = needing.get(&id).map_or(&[][..], Vec::as_slice);
-            let before = match pass {
+            let dependents = dependents.get(&id).map_or(&[][..], Vec::as_slice);
+            let predecessors = match pass {
                 Pass::Recover => &[][..],
                 Pass::Deploy | Pass::Restore => &entry.needs,
                 Pass::CleanUp => &entry.users,
-                Pass::Undo | Pass::Destroy => needing,
+                Pass::Undo | Pass::Destroy => dependents,
             };
-            let (after, earlier): (Vec<String>, Vec<String>) =
-                before.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
+            let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
+                predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
 
             let progress = |id: &String| self.stacks.get(id).map_or(Progress::None, |entry| entry.progress);
             let is_applied = |id: &String| !matches!(progress(id), Progress::None | Progress::Undone);
             let cleaned = pass == Pass::CleanUp
-                && needing.iter().all(is_applied)
-                && earlier.iter().all(|id| progress(id) == Progress::Done);
+                && dependents.iter().all(is_applied)
+                && in_earlier_waves.iter().all(|id| progress(id) == Progress::Done);
             let is_needed = pass == Pass::Undo
-                && !earlier.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before);
+                && !in_earlier_waves.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before);
 
-            // Otherwise a stack before it has failed, and it is not started.
+            // A stack is not started if a predecessor in an earlier wave has failed.
             let may_start = match pass {
                 Pass::Restore | Pass::Undo | Pass::CleanUp => true,
-                Pass::Recover | Pass::Deploy | Pass::Destroy => earlier.iter().all(is_applied),
+                Pass::Recover | Pass::Deploy | Pass::Destroy => in_earlier_waves.iter().all(is_applied),
             };
 
             if may_start {
@@ -298,10 +312,12 @@ impl WaveQueue {
                     cleaned,
                     is_needed,
                 };
+
                 size += bytes(&item) + item.after.len() * (id.len() + 3);
                 if wave.len() >= per_wave || size > BYTES_OF_STACKS && !wave.is_empty() {
                     break;
                 }
+
                 for other in wave.iter_mut().filter(|other| item.after.contains(&other.id)) {
                     other.followers.push(id.clone());
                 }
@@ -324,6 +340,7 @@ impl WaveQueue {
             wanted.contains(&entry.progress)
                 || pass == Pass::Restore && entry.r#ref.documents.contains_key(Interrupted::NAME)
         };
+
         let mut all: Vec<_> =
             self.stacks.iter().filter(|(_, entry)| !entry.had_turn && is_wanted(entry)).collect();
         match pass {
@@ -334,15 +351,15 @@ impl WaveQueue {
         all.into_iter().map(|(id, _)| id.clone()).collect()
     }
 
-    /// Returns for each stack those that need it.
-    fn needing(&self) -> BTreeMap<String, Vec<String>> {
-        let mut needing = BTreeMap::<String, Vec<String>>::new();
+    /// Maps each stack to the stacks that depend on it.
+    fn dependents(&self) -> BTreeMap<String, Vec<String>> {
+        let mut dependents = BTreeMap::<String, Vec<String>>::new();
         for (id, entry) in &self.stacks {
             for need in entry.needs.iter().collect::<BTreeSet<_>>() {
-                needing.entry(need.clone()).or_default().push(id.clone());
+                dependents.entry(need.clone()).or_default().push(id.clone());
             }
         }
-        needing
+        dependents
     }
 
     fn entry(&mut self, key: &RecordKey) -> Result<&mut Entry> {

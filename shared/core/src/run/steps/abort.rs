@@ -1,5 +1,8 @@
-//! `abort` ends a run that failed, or its part in one stack, and `release` unlocks stacks that were not started.
-//! This module decides what their records say afterwards.
+//! Decides what the state records of a stack say when a run does not finish it.
+//!
+//! The `save-state` function uses this in two actions: `abort` ends a failed run, or its part in one stack, and
+//! `release` unlocks the stacks that were not started. Both first apply the *journal*, the log of the changes that
+//! the run has made, to the records.
 
 use serde_json::Value;
 
@@ -20,7 +23,7 @@ use crate::state::{Change, Deploy, Record, tree};
 pub enum UnfinishedState {
     /// The stack is as it was before the run.
     RolledBack,
-    /// The turn of the stack has not come, and what it has created early is deleted.
+    /// The deploy of the stack never started, and the resources that it had created early are deleted.
     NotStarted,
     /// The stack is deployed. What was to be deleted stays on record for the next run.
     DeletesPending,
@@ -66,13 +69,13 @@ pub enum Keep {
     Journal,
     /// The changes in the journal. The export names that this run has claimed are given up.
     JournalWithoutClaims,
-    /// The same, and the state in which the attempt left the stack.
+    /// The changes of `JournalWithoutClaims`, and the state in which the failed deploy left the stack.
     Attempt(UnfinishedState),
 }
 
 impl Keep {
-    /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was `started`
-    /// does not count as a failed deploy.
+    /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was
+    /// `started` is not a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
         let left = UnfinishedState::from_error(error);
         if left == UnfinishedState::NotStarted {
@@ -100,7 +103,7 @@ pub struct StackProgress {
 pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, Keep)> {
     // Unlike `details()`, this includes the stack in the location of the error.
     let details = &error.cause()["details"];
-    let named = |key: &RecordKey| {
+    let is_named_in_error = |key: &RecordKey| {
         details["stack"] == key.stack.as_str()
             && (details["region"].is_null() || details["region"] == key.region.as_str())
     };
@@ -109,7 +112,7 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
     for part in parts {
         summaries.push(if let Some(summary) = &part.ended {
             (summary.clone(), Keep::JournalWithoutClaims)
-        } else if named(&part.key) || parts.len() == 1 {
+        } else if is_named_in_error(&part.key) || parts.len() == 1 {
             let outcome = UnfinishedState::from_error(error).outcome();
             (StackSummary::new(&part.key, outcome), Keep::after_error(error, part.started))
         } else if part.started {
@@ -121,11 +124,14 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
     summaries
 }
 
-/// Returns the changes that remove nested stacks from the record if a run has begun them but created nothing in
-/// them. `open` are the calls with an unknown outcome, which may have created something.
+/// Returns the changes that remove nested stacks from the record if a run has added them but created nothing in them.
+/// `open` are the AWS calls with an unknown outcome, which may have created something.
 pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
-    let busy = |path: &ResourceAddress| open.iter().any(|open| open.intent.address.is_inside(path));
-    tree::empty_unfinished(record, busy).into_iter().map(|address| Change::Remove { address }).collect()
+    let has_open_call = |path: &ResourceAddress| open.iter().any(|open| open.intent.address.is_inside(path));
+    tree::empty_unfinished(record, has_open_call)
+        .into_iter()
+        .map(|address| Change::Remove { address })
+        .collect()
 }
 
 /// What the caller of [`close_unfinished`] has to do next.

@@ -1,6 +1,10 @@
-//! `watch` looks at the alarms of a deploy after its stacks are applied and [staged](super::stage), and before any is published. An
-//! alarm also interrupts an apply. The run then restores all of its stacks, producers first, deletes what it has created, consumers first,
-//! and rolls its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
+//! The decisions of the step `watch`, which monitors the CloudWatch alarms of a deploy, and the report on the
+//! rollback that an alarm causes.
+//!
+//! The step runs after all stacks are applied and [staged](super::stage), and before their outputs become visible. An
+//! alarm also interrupts an apply. The run then restores all its stacks, producers first, deletes what it has
+//! created, consumers first, and reverses its moves. It keeps its locks until then, and makes no new plan, so nothing
+//! can refuse the rollback.
 
 use std::time::Duration;
 
@@ -37,18 +41,18 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     ))
 }
 
-/// Returns the error with which a stack is rolled back that was applied when the alarm went off.
+/// Returns the error for a stack that was already applied when the alarm went off, and is rolled back.
 pub fn error_of_stack() -> Error {
     Error::new(Code::AlarmTriggered, "an alarm has gone off, so the stack is rolled back")
 }
 
-/// Returns the seconds until the next poll of the alarms, which are 0 when the time is over.
+/// Returns the seconds until the next poll of the alarms, or 0 when the monitoring time is over.
 pub fn seconds_until_poll(now: Timestamp, until: Timestamp) -> u64 {
     whole_seconds(until.since(now).min(PAUSE))
 }
 
-/// The document `report.json` of the run `alarm-…`. Scripts wait for that run to learn how the rollback after an alarm has ended. It
-/// changes nothing, and ends as this document says.
+/// The document `report.json` of the reporting run `alarm-…`. Scripts wait for that run to learn how the rollback
+/// after an alarm has ended. The run changes nothing, and only succeeds or fails as this document says.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RollbackReport {
     /// The ARN and the input of that run.
@@ -69,10 +73,8 @@ impl RollbackReport {
 
     /// Returns the run that reports on a deploy.
     pub fn run_of(deploy: &Run) -> Run {
-        let name: String = format!("{}{}", Self::PREFIX, Digest::compute(deploy.execution.as_bytes()))
-            .chars()
-            .take(30)
-            .collect();
+        let digest = Digest::compute(deploy.execution.as_bytes());
+        let name: String = format!("{}{digest}", Self::PREFIX).chars().take(30).collect();
         let machine = deploy.execution.rsplit_once(':').map_or("", |(machine, _)| machine);
         Run::new(format!("{machine}:{name}"), name, deploy.operation)
     }
@@ -83,23 +85,25 @@ impl RollbackReport {
         error.code() == Code::AlarmTriggered && error.details().get("rollback") == Some(&execution)
     }
 
-    /// Returns the report on a deploy that ends with these stacks. An earlier run has left those in `staged` with its own changes.
+    /// Returns the report on a deploy that ends with these stacks. `staged` lists the stacks that still have
+    /// unpublished changes of an earlier run.
     pub fn new(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]) -> Self {
         let is_as_before = |stack: &&StackSummary| {
             matches!(stack.outcome, Outcome::RolledBack | Outcome::NotStarted | Outcome::Unchanged)
         };
-        let left: Vec<RecordKey> =
+        let not_restored: Vec<RecordKey> =
             stacks.iter().filter(|stack| !is_as_before(stack)).map(StackSummary::key).collect();
         let list = |keys: &[RecordKey]| {
             abridged(&keys.iter().map(ToString::to_string).collect::<Vec<_>>(), 10, ", ")
         };
-        let failure = if !left.is_empty() {
+
+        let failure = if !not_restored.is_empty() {
             let hint = format!(
                 "{} shows why; to try the rollback again, run {}",
                 NextCommand::logs(&deploy.name),
-                rollback::before_run(&left, &deploy.name)
+                rollback::before_run(&not_restored, &deploy.name)
             );
-            Some((format!("the rollback is not complete in {}", list(&left)), hint))
+            Some((format!("the rollback is not complete in {}", list(&not_restored)), hint))
         } else if !staged.is_empty() {
             let message = format!(
                 "this deploy was rolled back. An earlier deploy of {} was interrupted while it monitored its alarms, and its \
@@ -110,6 +114,7 @@ impl RollbackReport {
         } else {
             None
         };
+
         let error =
             failure.map(|(message, hint)| Cause::from(&Error::new(Code::CannotRollBack, message).hint(hint)));
         let input = StartDeploy {

@@ -1,5 +1,6 @@
-//! `apply` creates, updates and replaces resources. This module decides what happens after one of them
-//! failed.
+//! Decides what happens after a resource has failed in the step `apply`, in which the `provision` function creates,
+//! updates and replaces resources: whether the other resources go on, which error is reported, and whether the stack
+//! is rolled back.
 
 pub use crate::compatibility::apply::{DoneStep, Work};
 use crate::error::{Code, Error, Result};
@@ -8,7 +9,8 @@ use crate::run::cancellation;
 /// What happens after a resource could not be created, updated or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterFailure {
-    /// The invocation fails, because this run has lost the lock or cannot know what happened. The next run finds out.
+    /// The invocation fails, because this run has lost the lock or cannot know what happened. The next run recovers
+    /// the stack.
     Raise,
     /// The stack has failed, and the changes that were made stay.
     Fail,
@@ -33,21 +35,21 @@ pub fn is_raised(error: &Error) -> bool {
 /// What the other steps do after one has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OtherSteps {
-    /// Those that run come to their end, and no other one starts.
+    /// The running steps finish, and no other step starts.
     Stop,
-    /// Only those that need the failed one do not start. If there was no time to start all others, the next invocation does so, and
-    /// also tries the failed one again. CloudFormation deletes like this too.
+    /// All steps go on except those that depend on the failed one, as in a delete of CloudFormation. If the
+    /// invocation runs out of time, the next one starts the remaining steps, and retries the failed one.
     GoOn,
-    /// The same, but those that need the failed one start too.
+    /// As `GoOn`, but the steps that depend on the failed one start too.
     GoOnRegardless,
 }
 
 /// The number of errors that an invocation reports at most, so that they fit into its response. `result.json`
 /// names all steps that have failed.
-const REPORTED: usize = 50;
+const MAX_REPORTED_ERRORS: usize = 50;
 
-/// Returns the error with which an invocation reports its failed steps: the first one, or all of them if the
-/// other steps went on. There is none yet if the next invocation tries them again.
+/// Returns the error with which an invocation reports its failed steps: the first error, or all of them if the other
+/// steps went on. In the latter case an interrupted invocation reports none, because the next one retries them.
 pub(crate) fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
     let raised = errors.iter().find(|error| is_raised(error));
     if let Some(raised) = raised {
@@ -56,7 +58,7 @@ pub(crate) fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrup
     match others {
         OtherSteps::Stop => errors.into_iter().next().map_or(Ok(()), Err),
         _ if is_interrupted => Ok(()),
-        _ => Error::collect(errors.into_iter().take(REPORTED).map(Err::<(), _>)).map(drop),
+        _ => Error::collect(errors.into_iter().take(MAX_REPORTED_ERRORS).map(Err::<(), _>)).map(drop),
     }
 }
 

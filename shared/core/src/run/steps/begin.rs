@@ -1,5 +1,8 @@
-//! `begin` locks a stack and reads its records, which [`Begun`](crate::run::documents::begun::Begun) describes. This module decides
-//! what goes into the record of a stack that was never deployed.
+//! Decides what the step `begin` writes into the state record of a stack that was never deployed.
+//!
+//! That step locks a stack and reads its records, which [`Begun`](crate::run::documents::begun::Begun) then
+//! describes. A first deploy may fail at any point, so its record has to show early that the stack is cdkd's, and
+//! which app owns it.
 
 use crate::address::StackPath;
 use crate::run::documents::config::StackConfig;
@@ -8,16 +11,17 @@ use crate::state::Deploy;
 use crate::state::stack_records::StackRecords;
 use crate::timestamp::Timestamp;
 
-/// Notes the first deploy of a stack that has resource states, but no stored record yet. Otherwise it would
-/// pass for a stack of another tool.
+/// Marks the record as cdkd's if the stack has resources, but no stored record yet. Otherwise it would be mistaken
+/// for a stack of another tool.
 pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     if records.stored(&StackPath::ROOT).is_none() && !records.record.is_empty() {
         note_deploy(&mut records.record, false, stack_id);
     }
 }
 
-/// Notes the app and the expiry of a stack that was never deployed, so that a prune or the schedule finds what a first deploy leaves
-/// behind. Returns whether the records have to be saved. Later deploys change the app when they publish.
+/// Records the app and the expiry of a stack that was never deployed, so that a prune or the expiry schedule finds
+/// what a failed first deploy leaves behind. Returns whether the records have to be saved. Later deploys change the
+/// app only when they succeed.
 pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, stack_id: &str) -> bool {
     let is_stored = records.stored(&StackPath::ROOT).is_some();
     let record = &mut records.record;
@@ -26,10 +30,10 @@ pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, st
         return false;
     }
 
-    let found = record.deploy().unwrap_or_default();
-    let app = config.app.clone().or_else(|| found.app.clone());
+    let recorded = record.deploy().unwrap_or_default();
+    let app = config.app.clone().or_else(|| recorded.app.clone());
     let expires_at = config.expires_at(record);
-    if app == found.app && expires_at == found.expiry() {
+    if app == recorded.app && expires_at == recorded.expiry() {
         return false;
     }
 

@@ -1,8 +1,9 @@
-//! `cleanUp` deletes what the template no longer has, when no other stack can be built on it any more.
+//! The decisions of the step `cleanUp`, which deletes what the template no longer has, once no other stack can use it
+//! any more.
 //!
-//! Before that, it withdraws the exports that were held for other stacks of the run, and scans for their
-//! consumers. The other stacks are deployed by now. So a consumer that is found was added meanwhile, or still
-//! holds what it imported before. Then the exports are restored and nothing is deleted.
+//! A removed export is *held* (kept) while other stacks of the run still import it. Those stacks are deployed by now.
+//! So before it deletes, the step withdraws the held exports, and scans for consumers. A consumer that it finds was
+//! added meanwhile, or still uses the old value. Then the exports are restored, and nothing is deleted.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +20,8 @@ use crate::stack_plan::{Plan, Step};
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 
-/// The document `released.json` of a stack. It says that the held exports are withdrawn and nobody imports
-/// them. Deletes may have begun since, so a later slice must not restore these exports.
+/// The document `released.json` of a stack. It says that the held exports are withdrawn and nobody imports them.
+/// Deletes may have begun since, so a later invocation must not restore these exports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldExportsWithdrawn {
     pub execution: String,
@@ -28,40 +29,41 @@ pub struct HeldExportsWithdrawn {
 
 document!(HeldExportsWithdrawn, "released.json", execution);
 
-/// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
-/// stacks of the run count like all others.
+/// Describes the removal of the held exports, for the scan for consumers. This scan makes no exception for the stacks
+/// of the run.
 pub fn withdrawal_of_held(key: &RecordKey, held: &[ExportName]) -> StackIntent {
     withdrawal(key, held, &Why::NotExported, DeletedResources::default())
 }
 
-/// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
+/// Describes the removal of the exports that refer to a resource, when its step turns out to be a replacement.
 pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
     let deleted = DeletedResources::from_steps([step], record);
     withdrawal(key, &step.exports, &Why::Names(step.address.clone()), deleted)
 }
 
-/// Returns the resources that other stacks may hold, and that the clean-up of a plan is about to delete. `record` says which updates
-/// have turned out to be replacements.
+/// Returns the resources that the clean-up is about to delete, and whose values other stacks may use. `record` shows
+/// which updates have turned out to be replacements.
 pub fn exposed_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| step.is_exposed)
 }
 
-/// Does the same for all resources that the clean-up deletes.
+/// Returns all resources that the clean-up is about to delete.
 pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| !step.retains())
 }
 
-fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> DeletedResources {
-    let is_waiting = |step: &&Step| {
+fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> DeletedResources {
+    let is_pending_delete = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
             record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
         })
     };
-    // A step may have taken the resource of a pending delete into use again.
-    let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_waiting(step));
-    let replaced = plan.applies.iter().filter(is_waiting).filter(|step| !plan.spared_leftovers.is_held(step));
+    // A pending delete is left out if a step has reused its resource.
+    let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_pending_delete(step));
+    let replaced =
+        plan.applies.iter().filter(is_pending_delete).filter(|step| !plan.spared_leftovers.is_held(step));
     let steps = replaced.chain(deletes);
-    DeletedResources::from_steps(steps.filter(|step| counts(step)), record)
+    DeletedResources::from_steps(steps.filter(|step| is_included(step)), record)
 }
 
 fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, deleted: DeletedResources) -> StackIntent {

@@ -1,4 +1,8 @@
-//! `commit` updates the records of a stack after all of its changes are made.
+//! The decisions of the step `commit`, the last step of a stack.
+//!
+//! After all changes are made, the `save-state` function calls [`commit`] to give the state records their final
+//! outputs, imports and settings. This file also builds the summary and the warnings that the result of the run shows
+//! for the stack.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +19,19 @@ use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 use crate::text::format_time;
 
-/// Updates the records of a stack that is deployed. `cleaned` says whether the clean-up has taken place, or
-/// there was none to do. If not, held exports stay for the next run. Returns whether resources or exports are
-/// left that the template no longer has.
+/// Updates the records of a deployed stack. Returns whether resources or exports are left that the template no longer
+/// has.
+///
+/// `cleaned` says that the clean-up (the deletes) has run, or that there was nothing to delete. If not, the exports
+/// that were kept until the clean-up stay for the next run.
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
     let held: &[ExportName] = if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
     let exports_left = record_outputs(records, plan, evaluation, held);
-    // If a run that watches alarms fails, no stack is cleaned up, but one that has nothing to clean up is complete all the same.
+    // If a run that watches alarms fails, no stack is cleaned up. A stack that has nothing to clean up is complete
+    // anyway.
     let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());
-    record_reads(records, plan, evaluation, !awaits_clean_up && !evaluation.left_over);
+    let is_complete = !awaits_clean_up && !evaluation.left_over;
+    record_reads(records, plan, evaluation, is_complete);
     record_deploy(records, plan, evaluation, true);
     records.record.finish_arrivals();
     evaluation.left_over || exports_left
@@ -50,9 +58,10 @@ pub fn warnings(
     warnings
 }
 
-/// Drops the warnings of a plan about leftovers that are live again. Only a run can tell which id a custom resource's handler returns.
+/// Removes the plan's warnings about pending deletes whose resources are in use again. That happens if the handler of
+/// a custom resource returns an earlier physical id, which no plan can foresee.
 pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) -> Vec<String> {
-    // A rollback may have reversed a step, so only the last one of each resource counts.
+    // A rollback may have reversed a step, so only the last step of each resource matters.
     let last_steps: BTreeMap<&str, &DoneStep> =
         steps.iter().map(|step| (step.logical_id.as_str(), step)).collect();
 
@@ -86,14 +95,14 @@ pub struct Committed<'a> {
     pub cleaned: bool,
     /// Whether something is left to delete, as [`commit`] returns it.
     pub left_over: bool,
-    /// Whether the commit has changed more in the records than their revision.
+    /// Whether the commit has changed more in the records than the digest of the deployed templates.
     pub changed: bool,
     /// See [`crate::run::documents::begun::Begun::migrated`].
     pub migrated: Option<String>,
 }
 
 impl Committed<'_> {
-    /// `record` is that of the stack after the commit.
+    /// Returns the summary of the stack. `record` is its record after the commit.
     pub fn summary(self, record: &Record) -> StackSummary {
         let outcome = self.outcome();
         let counts = Some(self.plan.counts_after(record, self.steps));
@@ -105,11 +114,16 @@ impl Committed<'_> {
             return Outcome::DeletesPending;
         }
         // A check may turn out to change nothing. If it has changed something, `steps` says so.
-        let planned = self.plan.publishes || self.plan.steps().any(|step| step.operation != Operation::Check);
-        let worked = self.steps.iter().any(|step| step.operation != Work::Note);
-        // Raising a record to another version is not a deploy.
-        let recorded = self.changed && self.migrated.is_none();
-        if planned || worked || recorded { Outcome::Deployed } else { Outcome::Unchanged }
+        let has_planned_changes =
+            self.plan.publishes || self.plan.steps().any(|step| step.operation != Operation::Check);
+        let has_changed_resources = self.steps.iter().any(|step| step.operation != Work::Note);
+        // Migrating a record to a newer format version is not a deploy.
+        let has_changed_records = self.changed && self.migrated.is_none();
+        if has_planned_changes || has_changed_resources || has_changed_records {
+            Outcome::Deployed
+        } else {
+            Outcome::Unchanged
+        }
     }
 }
 

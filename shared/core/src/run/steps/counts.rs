@@ -1,4 +1,7 @@
-//! Reports what the steps of a plan have done, for the result of a run.
+//! Reports what the steps of a plan have really done, for the summary of a stack in the result of a run.
+//!
+//! That can differ from the plan: an update may turn out to be a replacement, and a delete may still be pending. So
+//! the state record after the deploy is compared with the state before each step.
 
 use crate::provider::identifiers;
 use crate::run::documents::done::{DoneStep, Work};
@@ -6,8 +9,8 @@ use crate::stack_plan::{Counts, Operation, Plan, Step};
 use crate::state::Record;
 
 impl Plan {
-    /// Counts what the steps have done, by the record after a deploy and by the steps that have ended. A delete that is still
-    /// pending does not count.
+    /// Counts the operations that took place. `record` is the record after the deploy, and `ended` has the reports of
+    /// the finished steps. A delete that is still pending is not counted.
     pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
         let applied = self.applies.iter().map(|step| match (&step.before, record.resource(&step.id)) {
             (Some(before), Some(now)) if !matches!(step.operation, Operation::Adopt | Operation::Note) => {
@@ -21,24 +24,27 @@ impl Plan {
             }
             _ => Some(step.operation),
         });
-        let waiting = record.pending_deletes();
-        let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
-            // A physical resource stays if another resource state names it, or if it is somebody else's.
-            let operation =
-                match ended.iter().rfind(|done| done.logical_id == step.id).map(|done| done.operation) {
-                    Some(Work::Retain) => Operation::Retain,
-                    Some(Work::Note) => Operation::Note,
-                    _ => step.operation,
-                };
-            (step, Some(operation))
-        });
+
+        let pending_deletes = record.pending_deletes();
+        let deleted =
+            self.deletes.iter().filter(|step| !step.is_on_record(record, &pending_deletes)).map(|step| {
+                // A planned delete leaves the physical resource alone if another entry of the record refers to it, or if
+                // it has another owner.
+                let operation =
+                    match ended.iter().rfind(|done| done.logical_id == step.id).map(|done| done.operation) {
+                        Some(Work::Retain) => Operation::Retain,
+                        Some(Work::Note) => Operation::Note,
+                        _ => step.operation,
+                    };
+                (step, Some(operation))
+            });
         self.count(self.applies.iter().zip(applied).chain(deleted))
     }
 
-    /// Returns a warning for each resource that has left the record and stays in AWS, unless a step that has `ended` names it. An
-    /// invocation that dies reports no steps.
+    /// Returns a warning for each resource that has left the record and stays in AWS, unless a step in `ended`
+    /// reports it. Reports can be missing, because an invocation that dies writes none.
     pub fn retained_unreported(&self, record: &Record, ended: &[DoneStep]) -> Vec<String> {
-        let waiting = record.pending_deletes();
+        let pending_deletes = record.pending_deletes();
         let is_reported = |step: &Step| {
             ended.iter().any(|done| {
                 done.logical_id == step.address && matches!(done.operation, Work::Retain | Work::Note)
@@ -48,8 +54,9 @@ impl Plan {
             step.retains()
                 && !is_reported(step)
                 && step.before.is_some()
-                && !step.is_on_record(record, &waiting)
+                && !step.is_on_record(record, &pending_deletes)
         });
+
         let warning = |step: &Step| {
             let state = step.before.as_ref()?;
             let ids =

@@ -1,5 +1,7 @@
-//! `finish` decides how a run ends: what its execution returns or fails with, and `result.json`, which has
-//! all the details.
+//! The decisions of `finish`, the last step of a run.
+//!
+//! It combines the outcomes of the stacks into the output of the Step Functions execution, or the cause with which
+//! the execution fails. Both are limited in size, so all details go into `result.json`.
 
 use std::collections::BTreeSet;
 
@@ -28,8 +30,7 @@ pub struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// Returns the response of the execution, and the `result.json` that contains it. Another try returns the
-    /// same.
+    /// Returns the output of the execution, and the `result.json` that contains it. A retry returns the same.
     pub fn succeeded(self) -> (ExecutionOutput, RunResult) {
         let notices = self.notices();
         let warnings = self.warnings();
@@ -86,25 +87,29 @@ impl Ending<'_> {
 
     /// Returns the warnings of the run and of all stacks, each of them once.
     fn warnings(&self) -> Vec<String> {
-        let of_run = self.config.into_iter().flat_map(|config| &config.warnings);
-        let of_stacks = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
-        let of_stacks = of_stacks.flat_map(|report| &report.warnings);
+        let run_warnings = self.config.into_iter().flat_map(|config| &config.warnings);
+        let stack_warnings = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
+        let stack_warnings = stack_warnings.flat_map(|report| &report.warnings);
         let mut seen = BTreeSet::new();
-        of_run.chain(of_stacks).filter(|warning| seen.insert(*warning)).cloned().collect()
+        run_warnings.chain(stack_warnings).filter(|warning| seen.insert(*warning)).cloned().collect()
     }
 }
 
 /// Returns the outcome of a run: what it did if it succeeded, and the worst outcome of its stacks if it
 /// failed.
 pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool) -> Outcome {
-    let any = |outcome: Outcome| summaries.iter().any(|summary| summary.outcome == outcome);
+    let any_stack_is = |outcome: Outcome| summaries.iter().any(|summary| summary.outcome == outcome);
     if failed {
         let mut worst = [Outcome::Failed, Outcome::DeletesPending, Outcome::RolledBack].into_iter();
-        return worst.find(|outcome| any(*outcome)).unwrap_or(Outcome::Failed);
+        return worst.find(|outcome| any_stack_is(*outcome)).unwrap_or(Outcome::Failed);
     }
+
     match operation {
         RunOperation::Destroy => Outcome::Destroyed,
-        _ if [Outcome::Deployed, Outcome::DeletesPending, Outcome::Destroyed].into_iter().any(any) => {
+        _ if [Outcome::Deployed, Outcome::DeletesPending, Outcome::Destroyed]
+            .into_iter()
+            .any(any_stack_is) =>
+        {
             Outcome::Deployed
         }
         RunOperation::Deploy | RunOperation::Scrub | RunOperation::Drift => Outcome::Unchanged,
@@ -121,7 +126,7 @@ pub fn is_complete(summaries: &[StackSummary]) -> bool {
         && summaries.iter().all(|summary| has_published(summary) || summary.outcome == Outcome::Unchanged)
 }
 
-/// Leaves out the last errors of a list until the rest fits.
+/// Halves the list `errors` in the details of an error until they fit.
 fn fewer_errors(
     details: &Map<String, Value>,
     fits: impl Fn(&Map<String, Value>) -> bool,
@@ -136,14 +141,14 @@ fn fewer_errors(
     details
 }
 
-/// Returns the cause that an execution fails with: `{code, message, hint, details}` with the summaries of its
+/// Returns the cause with which an execution fails: `{code, message, hint, details}`, with the summaries of its
 /// stacks in `details.stacks`, if there are any. It has at most `limit` characters.
 ///
 /// If it is too long, the message is cut. Then the last of several errors are left out, or all details, and then the
 /// summaries are reduced to names and outcomes. Finally summaries are left out too, and `details.stackCount` says how
 /// many there are. `result.json` has all of it.
 pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String {
-    let whole = Cause::from(error);
+    let full = Cause::from(error);
     let build_cause =
         |message: &str, hint: Option<&str>, details: &Map<String, Value>, summaries: &[StackSummary]| {
             let mut details = details.clone();
@@ -151,28 +156,29 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
                 details.insert("stacks".into(), json!(summaries));
             }
             let hint = hint.map(str::to_owned);
-            json!(Cause { code: whole.code.clone(), message: message.to_owned(), hint, details })
+            json!(Cause { code: full.code.clone(), message: message.to_owned(), hint, details })
         };
     let fits = |cause: &Value| length(&cause.to_string()) <= limit;
 
-    let message = whole.message.as_str();
-    let all = &whole.details;
-    let none = Map::new();
-    let short: Vec<StackSummary> =
+    let message = full.message.as_str();
+    let all_details = &full.details;
+    let no_details = Map::new();
+    let short_summaries: Vec<StackSummary> =
         summaries.iter().map(|summary| StackSummary::new(&summary.key(), summary.outcome)).collect();
-    let hint = whole.hint.as_deref().map(|hint| cut(hint, limit / 8));
-    let with_fewer = |details: &Map<String, Value>| {
+    let hint = full.hint.as_deref().map(|hint| cut(hint, limit / 8));
+    let with_details = |details: &Map<String, Value>| {
         build_cause(&cut(message, limit / 4), hint.as_deref(), details, summaries)
     };
 
-    let tries = [
-        build_cause(message, whole.hint.as_deref(), all, summaries),
-        build_cause(&cut(message, limit / 2), whole.hint.as_deref(), all, summaries),
-        with_fewer(&fewer_errors(all, |details| fits(&with_fewer(details)))),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, summaries),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &none, &short),
+    // The forms of the cause, from the longest to the shortest. The first that fits is used.
+    let candidates = [
+        build_cause(message, full.hint.as_deref(), all_details, summaries),
+        build_cause(&cut(message, limit / 2), full.hint.as_deref(), all_details, summaries),
+        with_details(&fewer_errors(all_details, |details| fits(&with_details(details)))),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &no_details, summaries),
+        build_cause(&cut(message, limit / 4), hint.as_deref(), &no_details, &short_summaries),
     ];
-    if let Some(cause) = tries.into_iter().find(fits) {
+    if let Some(cause) = candidates.into_iter().find(fits) {
         return cause.to_string();
     }
 
@@ -181,15 +187,16 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
     loop {
         let message = cut(message, room);
         let hint = hint.as_deref().map(|hint| cut(hint, room / 2));
-        let with = |count: usize| {
-            let short = short.get(..count).unwrap_or(&short);
-            let mut cause = build_cause(&message, hint.as_deref(), &none, short);
+        let with_summaries = |count: usize| {
+            let short_summaries = short_summaries.get(..count).unwrap_or(&short_summaries);
+
+            let mut cause = build_cause(&message, hint.as_deref(), &no_details, short_summaries);
             cause["details"]["stackCount"] = json!(summaries.len());
             cause
         };
-        if fits(&with(0)) || room == 0 {
-            let counts: Vec<usize> = (1..=short.len()).collect();
-            return with(counts.partition_point(|count| fits(&with(*count)))).to_string();
+        if fits(&with_summaries(0)) || room == 0 {
+            let counts: Vec<usize> = (1..=short_summaries.len()).collect();
+            return with_summaries(counts.partition_point(|count| fits(&with_summaries(*count)))).to_string();
         }
         room /= 2;
     }
@@ -200,7 +207,7 @@ fn length(text: &str) -> usize {
     text.chars().map(char::len_utf16).sum()
 }
 
-/// Returns the beginning of a text. If something is missing, it ends with `…`.
+/// Shortens a text to at most `most` characters. A shortened text ends with `…`.
 fn cut(text: &str, most: usize) -> String {
     if length(text) <= most {
         return text.to_owned();

@@ -1,4 +1,7 @@
-//! `prepare` judges the [plan](crate::run::plan) of a run before any resource is touched, and writes down what later steps need of it.
+//! The documents that the step `prepare` writes.
+//!
+//! That step checks the [plan](crate::run::plan) of the whole run before any resource changes. Each stack is later
+//! planned again on its own, and finds here what it cannot see alone.
 
 use std::collections::BTreeMap;
 
@@ -19,18 +22,20 @@ pub struct Prepared {
     /// The exports that stacks of the run give up, so that others of the run may use the names (requirement E29).
     #[serde(rename = "released")]
     pub dropped: Vec<DroppedExport>,
-    /// The results for the stacks, by their ids. A stack without held exports and warnings may be missing.
+    /// The decisions about each stack, by its id. A stack with only defaults may be missing.
     pub stacks: BTreeMap<String, PreparedStack>,
     /// The moves to make before the first stack is deployed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// The `ETag`s of locks that belong to executions. The scans of its stacks need not read them.
+    /// The `ETag`s of the locks that belong to executions of cdkd. Later scans for consumers need not read these
+    /// locks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
-    /// If the run watches alarms: when none of them was in the state `ALARM`.
+    /// If the run watches alarms: the time at which none of them was in the state `ALARM`, from which monitoring
+    /// starts.
     #[serde(default, rename = "watchedSince", skip_serializing_if = "Option::is_none")]
     pub watched_since: Option<Timestamp>,
-    /// The alarms of the run, with those of the stacks that follow.
+    /// The alarms of the run, including those of the stacks that are redeployed to get new values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub triggers: Option<RollbackTriggers>,
     /// The stacks that an earlier run has left [staged](crate::state::Deploy::is_staged).
@@ -54,6 +59,7 @@ impl Prepared {
             region: key.region.clone(),
             export: export.clone(),
         });
+
         Self {
             execution: execution.to_owned(),
             dropped: dropped.collect(),

@@ -1,8 +1,12 @@
-//! `publish` makes the outputs of a stack visible after its apply, before anything is deleted.
+//! The decisions of the step `publish`, which makes the new outputs of a stack visible to other stacks, after its
+//! creates and updates and before its deletes.
 //!
-//! The records of a stack say what others can import (outputs and exports), what the stack is built on
-//! (imports), and what it was deployed from (its [revision](crate::revision)). `publish` and [`super::commit`] write all
-//! three at once.
+//! The state records of a stack say what others can import (outputs and exports), what the stack uses (imports), and
+//! what it was deployed from (its [revision](crate::revision)). `publish` and [`super::commit`] write all three at
+//! once.
+//!
+//! A *held* export has left the template, but stays until the deletes. A *leftover* is a recorded resource that waits
+//! for its delete; it may still use earlier imports, so these stay recorded too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,18 +34,19 @@ use crate::state::{DeletionPolicy, Deploy, Provenances, Record};
 use crate::template::{StackTree, ValueSources};
 use crate::timestamp::Timestamp;
 
-/// The results of evaluating the templates of a stack with its resources on record.
+/// The results of evaluating the templates of a stack against its recorded resources.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Evaluation {
     /// The results for each stack that the template has, by its path.
     pub stacks: BTreeMap<StackPath, StackEvaluation>,
     /// Whether there are resources on record that the template no longer has, or pending deletes.
     pub left_over: bool,
-    /// The addresses of these resources, of the nested stacks around them, and of all that they were built on.
+    /// The addresses of the leftovers, of the nested stacks that contain them, and of all their dependencies.
     leftovers: BTreeSet<ResourceAddress>,
-    /// The same for the snapshots that still show an earlier state of their sources, with the values that these had then.
+    /// As `leftovers`, for the snapshots (such as Lambda versions) that still have earlier values of their sources.
     captured: BTreeSet<ResourceAddress>,
-    /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
+    /// The fingerprints of the existing resources that the deploy has imported. Other stacks may already use their
+    /// values.
     adopted: BTreeSet<String>,
     /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`].
     unwanted: Vec<String>,
@@ -59,7 +64,7 @@ pub struct StackEvaluation {
     pub published: Published,
     /// What the stack reads from others, as its record will list it.
     pub reads: Reads,
-    /// What the record keeps about this deploy until the next one. Whether it succeeded is not known here.
+    /// The settings that the record keeps until the next deploy. Whether this deploy succeeded is filled in later.
     pub deploy: Deploy,
 }
 
@@ -113,15 +118,15 @@ impl Evaluation {
         record: &Record,
         stack_id: &str,
     ) -> Result<Self> {
-        let known = ValueSources { resources: &Recorded(record), imports: &plan.imports };
+        let sources = ValueSources { resources: &Recorded(record), imports: &plan.imports };
         let config = &bound.inputs.config;
 
         let mut stacks = BTreeMap::new();
         for (path, stack) in tree.stacks() {
             let mut deploy = Deploy {
                 stack_id: stack.pseudo.stack_id.clone(),
-                parameters: tree.parameters(path, known)?.stored(),
-                tags: tree.tags(path, known)?,
+                parameters: tree.parameters(path, sources)?.stored(),
+                tags: tree.tags(path, sources)?,
                 ..Deploy::default()
             };
 
@@ -141,7 +146,7 @@ impl Evaluation {
                 reads.depends_on = plan.imports.unread(&config.depends_on);
             }
 
-            let outputs = tree.outputs(path, known)?;
+            let outputs = tree.outputs(path, sources)?;
             let tracer = Tracer { tree, record, imports: &plan.imports };
             let origins = tracer.origins(path, &exports::listing(&outputs));
             let published = Published { origins, ..exports::publish(&outputs)? };
@@ -149,7 +154,7 @@ impl Evaluation {
             stacks.insert(path.to_owned(), StackEvaluation { published, reads, deploy });
         }
 
-        // The plan also has the resources that were found by their names.
+        // The plan also has the imported resources that were found by their names, which the input does not list.
         let mut imported: Vec<_> = config.existing.keys().collect();
         if config.adopted.is_none() {
             imported.extend(plan.adopted_resources());
@@ -164,7 +169,8 @@ impl Evaluation {
         })
     }
 
-    /// Returns the revision, unless it is stored already. `earlier` is the one that the record has named before this run.
+    /// Returns the revision, unless it is stored already. `earlier` is the revision that the record named before this
+    /// run.
     pub fn revision_to_write(
         &self,
         plan: &Plan,
@@ -196,7 +202,8 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
     record_deploy(records, plan, evaluation, false);
 }
 
-/// Notes which resources a rollback leaves in AWS. If its clean-up does not take place, no other run may delete them either.
+/// Gives the policy `Retain` to the resources that a rollback leaves in AWS. If its clean-up does not run, no later
+/// run may delete them either.
 fn retain_spared(record: &mut Record, plan: &Plan) {
     for step in plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.lets_go()) {
         let Some(planned) = step.pending() else { continue };
@@ -218,8 +225,8 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
 /// Returns the exports of the stack and its nested stacks, as the records in S3 have them, by path. Stacks
 /// without exports are left out. When the result changes, the index has to be updated.
 pub fn importable(records: &StackRecords) -> BTreeMap<StackPath, Map<String, Value>> {
-    let all = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
-    all.filter(|(_, exports)| !exports.is_empty()).collect()
+    let by_path = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
+    by_path.filter(|(_, exports)| !exports.is_empty()).collect()
 }
 
 /// Writes the outputs to the records, each under its name and, if it is exported, also under its export name.
@@ -239,7 +246,7 @@ pub(crate) fn record_outputs(
     let keys: BTreeMap<StackPath, RecordKey> =
         records.own().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
 
-    // Other stacks may hold a resource that an earlier output has named, or that a new one names.
+    // A resource is *exposed* if an earlier or a new output refers to it, so that other stacks may use its value.
     let mut exposed =
         Exposure::from_records(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
 
@@ -247,7 +254,7 @@ pub(crate) fn record_outputs(
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
 
-        // An export that a failed run has withdrawn returns as a retired one, if the plan keeps what it names.
+        // An export that a failed run has withdrawn returns as a retired one, if the plan keeps its resources.
         let mut lost: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
         lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
         export_state::republish_except(record, &lost);
@@ -283,9 +290,10 @@ pub(crate) fn record_outputs(
     has_stale_exports
 }
 
-/// Writes to the records what the stacks import. `complete` says that nothing is left that could be built on
-/// earlier imports. Then only what the templates read now stays, and what outdated snapshots have captured. Earlier values of
-/// exports that nobody needs are forgotten.
+/// Writes the imports of the stacks to their records, and forgets the earlier values of exports that nobody needs.
+///
+/// `complete` says that no leftover can use an earlier import. Then the records keep only the imports of the
+/// templates, and those that outdated snapshots have captured.
 pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
     let nothing = Reads::default();
 
@@ -294,7 +302,7 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
         let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_captured = !evaluation.captured.is_empty();
 
-        // These resources of this stack may still be built on earlier imports.
+        // These resources of this stack may still use earlier imports.
         let mut leftovers = BTreeSet::new();
         for address in evaluation.leftovers.union(&evaluation.captured) {
             let (stack, logical_id) = address.parts();
@@ -303,7 +311,8 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
             }
         }
 
-        // A nested stack may pass a value on to leftovers elsewhere in the tree, for which the detached address stands.
+        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The detached address
+        // stands for those.
         if evaluation.left_over || has_captured {
             leftovers.insert(ResourceAddress::detached().clone());
         }
@@ -356,7 +365,7 @@ pub(crate) fn record_deploy(
             held_exports,
             resources,
             deployed: deployed || before.deployed,
-            // Until the deploy has succeeded, the stack may still be built on the values of the last one.
+            // Until the deploy has succeeded, the stack may still use the values of the last deploy.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !deployed && before.has_accepted_changes,
             former_names: if deployed { Map::new() } else { before.former_names },
@@ -366,7 +375,8 @@ pub(crate) fn record_deploy(
         });
     }
 
-    // The revision changes together with the outputs, so that a record never has the outputs of another one than it names.
+    // The revision changes together with the outputs, so that the outputs of a record always belong to the revision
+    // that it names.
     let earlier = if deployed || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier };
     let new = evaluation.revision.as_ref().map(|revision| revision.digest.clone());
     if let Some(digest) = earlier.or(new) {

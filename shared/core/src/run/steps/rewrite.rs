@@ -1,5 +1,9 @@
-//! `rewrite-template` decides where the assets of a run go, and redirects the references to them in the
-//! templates.
+//! The decisions of the `rewrite-template` function: where the assets of a run go, and how the templates refer to
+//! them.
+//!
+//! CDK writes the bucket and repository of `cdk bootstrap` into the templates. If `cdkd-bootstrap` has created cdkd's
+//! own storage in a region, and a *marker* object says so, the assets go there instead. [`rewrite`] then redirects
+//! the references in the templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,11 +34,11 @@ pub struct AssetStorages<'a> {
     /// go where the assembly says.
     storages: BTreeMap<Region, Option<Storage>>,
     own_storage: OwnStorage<'a>,
-    /// The keys of all assets of the run, as they are in each region with storage of its own.
+    /// The keys of all assets of the run, for each region that has cdkd's own storage.
     keys: BTreeMap<Region, Keys>,
 }
 
-/// The buckets and repositories of the user's own to which the installation publishes.
+/// The user's own buckets and repositories to which the installation may publish.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnStorage<'a> {
     /// Their names, or globs for them.
@@ -74,8 +78,8 @@ impl<'a> AssetStorages<'a> {
         own_storage: OwnStorage<'a>,
     ) -> Self {
         let manifests = || assembly.assets.values().flat_map(|assets| &assets.manifests);
-        let own = storages.iter().filter(|(_, storage)| storage.is_some());
-        let keys = own
+        let with_storage = storages.iter().filter(|(_, storage)| storage.is_some());
+        let keys = with_storage
             .map(|(region, _)| (region.clone(), keys(manifests(), DeployTarget { account, region })))
             .collect();
         Self { assembly, account, storages, own_storage, keys }
@@ -110,18 +114,20 @@ impl<'a> AssetStorages<'a> {
         destinations: impl Iterator<Item = (StorageKind, Destination<'d>)>,
     ) -> Result<()> {
         let mut refused = BTreeMap::new();
-        for (kind, to) in destinations {
-            let mut own = self.storages.values().flatten().map(|storage| match kind {
+        for (kind, destination) in destinations {
+            let mut cdkd_storages = self.storages.values().flatten().map(|storage| match kind {
                 StorageKind::Bucket => &storage.bucket,
                 StorageKind::Repository => &storage.repository,
             });
-            let is_allowed = own.any(|own| own == to.storage)
-                || bootstrap_environment(kind, to.storage).is_some()
-                || self.own_storage.allows(to.storage);
+
+            let is_allowed = cdkd_storages.any(|name| name == destination.storage)
+                || bootstrap_environment(kind, destination.storage).is_some()
+                || self.own_storage.allows(destination.storage);
             if !is_allowed {
-                refused.entry((to.kind, to.storage)).or_insert(to.asset);
+                refused.entry((destination.kind, destination.storage)).or_insert(destination.asset);
             }
         }
+
         let errors = refused.into_iter().map(|((kind, storage), asset)| {
             Error::new(
                 Code::AssetStorageNotAllowed,
@@ -170,6 +176,7 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
     let mut missing = Vec::new();
     for (path, template) in stack.inputs.documents() {
         let name = path.record_key(&stack.inputs.key).stack;
+
         let mut template: Value = serde_json::from_slice(template).map_err(|_| {
             Error::new(Code::InvalidTemplate, format!("the template of stack `{name}` is not JSON"))
         })?;
@@ -183,6 +190,7 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
                 .hint(hint)
                 .location(&TemplateLocation::stack(name.as_str()).at(id))
         }));
+
         for (id, reference) in done.left {
             rewritten.warnings.push(format!(
                 "`{id}` of stack `{name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
@@ -209,6 +217,7 @@ fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Resu
     ]
     .map(|(name, value)| (name.to_owned(), value.clone()))
     .into();
+
     // The condition of a nested stack may leave it out of the tree. Then its parameters have no values.
     if tree.stack(path).is_ok() {
         let bound = tree.parameters(path, ValueSources::nothing())?;

@@ -1,7 +1,7 @@
-//! `stage` takes the place of [`super::publish`] while a run [watches alarms](super::alarm_monitoring).
+//! The step `stage`, which replaces [`super::publish`] while a run [watches alarms](super::alarm_monitoring).
 //!
-//! The new outputs go into a document of the run, from which its later stacks read them. The records go on serving the earlier ones. So
-//! no stack outside of the run gets a value that an alarm would take away again.
+//! The new outputs go into a document of the run, from which its later stacks read them. The state records keep
+//! the earlier outputs. So no stack outside of the run gets a value that an alarm would take away again.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +22,8 @@ pub struct Staged {
 
 document!(Staged, "staged.json", execution);
 
-/// Returns the outputs of a stack after its apply, and notes in its records which resources these name. If the run dies before it
-/// publishes, other stacks hold such resources although no export names them.
+/// Returns the outputs of a stack after its apply, and marks the resources behind them as exposed in its records. If
+/// the run dies before it publishes, other stacks use these resources although no recorded export refers to them.
 pub fn stage(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, execution: &str) -> Staged {
     let mut published = records.clone();
     publish(&mut published, plan, evaluation);

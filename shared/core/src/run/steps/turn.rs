@@ -1,6 +1,8 @@
-//! Completes the plan of a stack with what only the account and the other stacks of the run can say.
+//! Completes the plan of a stack in its *turn*, just before the stack is deployed.
 //!
-//! A function reads these facts and hands them in. It cannot change a plan in any other way.
+//! A plan is first made from the templates and the state record. The `resolve` function then adds facts from AWS, the
+//! decisions of the plan of the whole run, and the results of checking other stacks. The methods here are the only
+//! way in which a function can change a plan.
 
 use std::collections::BTreeSet;
 
@@ -19,22 +21,24 @@ use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
 use crate::timestamp::Timestamp;
 
-/// What the account has to say about a plan that was made from the template and the record.
+/// The facts from the AWS account that a plan needs besides the template and the record.
 #[derive(Default)]
 pub struct AccountFacts<'f> {
-    /// The resources of other stacks that stand for items of lists, if the plan [needs](Planned::needs_resources_of_others) them.
+    /// The resources of other stacks that may manage items of a list property, if the plan
+    /// [needs](Planned::needs_resources_of_others) them.
     pub resources_of_others: &'f [Resource],
     pub retained: RetainedInAws,
 }
 
 impl Planned {
-    /// Whether the plan removes an item that was added to a list by hand, such as a policy of a role. By now, a resource of
-    /// another stack may stand for that item.
+    /// Whether the plan removes an item that was added to a list by hand, such as a policy of a role. A resource of
+    /// another stack may manage that item by now.
     pub fn needs_resources_of_others(&self) -> bool {
         self.plan.applies.iter().any(removes_accepted_items)
     }
 
-    /// Lets the plan leave to other stacks what is theirs, and reuse what its own stack has retained.
+    /// Changes the plan so that it keeps the list items that other stacks manage, and reuses the resources that this
+    /// stack has retained.
     #[must_use]
     pub fn with_facts(mut self, facts: AccountFacts<'_>) -> Self {
         for step in &mut self.plan.applies {
@@ -52,7 +56,7 @@ impl Planned {
         self
     }
 
-    /// Returns the plan with what the verdict of the run asks of the stack, whose turn begins `now`.
+    /// Adds to the plan what the checks of the whole run have decided about the stack, whose turn begins `now`.
     #[must_use]
     pub fn at_turn(mut self, prepared: PreparedStack, now: Timestamp) -> Self {
         // An export is not withdrawn before the clean-up if other stacks of the run still import it.
@@ -78,7 +82,8 @@ impl Planned {
         self
     }
 
-    /// Returns the plan of a stack that starts early, with the values that later stacks want from it.
+    /// Returns the plan of a stack that creates resources before its turn, with the names of the values that later
+    /// stacks want from it.
     #[must_use]
     pub fn before_turn(mut self, prepared: PreparedStack) -> Self {
         self.plan.coordination.offers = prepared.offers;
@@ -93,15 +98,16 @@ impl Planned {
         plan.warnings.extend(handshake.warnings);
         plan.coordination.exports_of_replaced = handshake.replaced;
 
-        // Consumers hold these values of exports without knowing which resources they name, so the record has to remember them.
+        // Consumers use these values of exports without knowing the resources behind them, so the record has to
+        // remember the values.
         if let Some(untraced) = handshake.untraced {
             plan.untraced = untraced;
         }
         self
     }
 
-    /// Returns the plan for a run with other stacks. If a resource turns out to be replaced, the old one has to stay until those
-    /// are deployed.
+    /// Returns the plan for a run with several stacks. If a resource turns out to be replaced, the old resource has
+    /// to stay until the other stacks are deployed.
     #[must_use]
     pub fn among_other_stacks(mut self) -> Self {
         let plan = &mut self.plan;

@@ -1,7 +1,8 @@
-//! `prepare` finds the stacks that a deploy would leave exactly as they are. They skip all later steps.
+//! Finds the stacks that a deploy would leave exactly as they are. The step `prepare` lets them skip all later steps.
 //!
-//! That takes two things: the plan of the stack holds whatever the other stacks of the run do
-//! ([`Certainty`](crate::run::plan::Certainty)), and its commit would write nothing ([`idle_commit`]).
+//! A stack is unchanged under two conditions: its plan stays valid whatever the other stacks of the run do
+//! ([`Certainty`](crate::run::plan::Certainty)), and its last step, the commit, would write nothing
+//! ([`idle_commit`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,20 +37,23 @@ impl UnchangedStacks {
     /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
     /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
     pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
-        let mut through = BTreeMap::<String, BTreeSet<String>>::new();
-        let mut found = BTreeMap::new();
-        // Producers come first, so `through` already has every unchanged stack that this one needs.
+        let mut needs_of_unchanged = BTreeMap::<String, BTreeSet<String>>::new();
+        let mut new_needs = BTreeMap::new();
+        // Producers come first, so `needs_of_unchanged` already has every unchanged stack that this one needs.
         for stack in levels.iter().flatten() {
             let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
-            let instead = |need: &String| through.get(need).cloned().unwrap_or_else(|| [need.clone()].into());
-            let needs: BTreeSet<String> = stack.needs.iter().flat_map(instead).collect();
+            let changed_needs = |need: &String| {
+                needs_of_unchanged.get(need).cloned().unwrap_or_else(|| [need.clone()].into())
+            };
+
+            let needs: BTreeSet<String> = stack.needs.iter().flat_map(changed_needs).collect();
             if self.result_for(&key).is_some() {
-                through.insert(id_in_run(&key), needs);
-            } else if stack.needs.iter().any(|need| through.contains_key(need)) {
-                found.insert(key, needs);
+                needs_of_unchanged.insert(id_in_run(&key), needs);
+            } else if stack.needs.iter().any(|need| needs_of_unchanged.contains_key(need)) {
+                new_needs.insert(key, needs);
             }
         }
-        found
+        new_needs
     }
 }
 
@@ -66,6 +70,7 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     if has_work || plan.stored_templates.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
         return Ok(None);
     }
+
     let evaluation = Evaluation::evaluate(
         plan,
         &stack.stack,
@@ -73,13 +78,15 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
         &stack.record,
         &stack.stack.pseudo.stack_id,
     )?;
+
     // The real commit is tried on a copy of the records, so that this check cannot disagree with it.
     let stored =
-        stack.records().map(|(path, own)| (path.to_owned(), extract(&stack.record, path, own.clone())));
+        stack.records().map(|(path, record)| (path.to_owned(), extract(&stack.record, path, record.clone())));
     let mut records = StackRecords::new(stack.key(), stored.collect());
     if commit(&mut records, plan, &evaluation, true) || !records.writes(false).is_empty() {
         return Ok(None);
     }
+
     let counts = Some(plan.counts_after(&records.record, &[]));
     let report = StackReport {
         warnings: warnings(plan, &stack.stack, &evaluation, &records.record, &[]),

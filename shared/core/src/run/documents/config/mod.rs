@@ -1,5 +1,7 @@
-//! The document `run.json`: what a run has to do. It is written before anything is touched, by
-//! `rewrite-template` for a deploy and by `begin` for a destroy.
+//! The document `run.json`: the stacks of a run, their order, their settings, and the options from the input.
+//!
+//! It is written before anything changes, by `rewrite-template` for a deploy and by `begin` for a destroy. All later
+//! steps read it. Start with [`RunConfig`].
 
 mod stored;
 
@@ -40,7 +42,7 @@ use crate::timestamp::Timestamp;
 pub struct RunConfig {
     pub run: Run,
     pub task: Task,
-    /// The stacks in their order. Those of one level do not depend on each other.
+    /// The stacks in dependency order. Stacks of the same level do not depend on each other.
     pub levels: Vec<Vec<StackOfLevel>>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
@@ -67,9 +69,9 @@ pub struct DeployTask {
     pub kind: RunKind,
     pub claims: Claims,
     pub stacks: Vec<StackConfig>,
-    /// Only in a dry run: the beginning of the document under which the plan is kept.
+    /// Only in a dry run: the saved plan so far. Planning completes and stores it, so that it can be deployed later.
     pub to_save: Option<SavedPlan>,
-    /// Only in a dry run: the errors with which a deploy would have ended before it is planned.
+    /// Only in a dry run: the errors with which a real deploy would have failed before planning.
     pub refusals: Vec<Cause>,
 }
 
@@ -79,7 +81,7 @@ pub struct ResourceRequests {
     /// The names of the resources to replace although they have not changed.
     pub recreate: Vec<String>,
     pub moves: MoveResources,
-    /// Whether the run is only to take resources off the record.
+    /// Whether the run only removes resources from the state record, and leaves them in AWS.
     pub only_forgets: bool,
     /// Whether new resources are imported if their fixed names exist.
     pub imports_existing: bool,
@@ -103,7 +105,7 @@ pub struct DestroyTask {
     /// Whether all resources stay there.
     #[serde(default)]
     pub retain_all: bool,
-    /// Whether CloudFormation has the stacks, so that their consumers lose nothing.
+    /// Whether the stacks were released to CloudFormation, so that their consumers lose nothing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hand_over: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -120,8 +122,8 @@ pub struct DestroyTask {
 pub struct StackOfLevel {
     pub stack: StackName,
     pub region: Region,
-    /// The ids of these stacks, which are deployed before this one and destroyed after it. Those that follow
-    /// from the dependencies of others are left out.
+    /// The ids of the stacks that are deployed before this one and destroyed after it. Indirect dependencies are
+    /// omitted.
     pub needs: Vec<String>,
 }
 
@@ -152,15 +154,18 @@ pub struct StackConfig {
     pub templates: Templates,
     /// The stacks on which the app makes this one depend, whether or not they are in the run.
     pub depends_on: BTreeSet<RecordKey>,
-    /// What CloudFormation has created, if the run takes the stack over.
+    /// The existing CloudFormation stack, if the run adopts it.
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
-    /// The physical or logical ids of the [leftovers](crate::stack_plan::removal::leftovers) that the stack gives up.
+    /// The physical or logical ids of the [leftovers](crate::stack_plan::removal::leftovers) (resources that an
+    /// earlier run failed to delete) that the stack stops trying to delete.
     pub given_up: Vec<String>,
-    /// The digest of the revision that the run [repeats](crate::run::stack::redeploy), unless the stack comes from an app.
+    /// The digest of the stored revision that the run [deploys again](crate::run::stack::redeploy). It is `None` if
+    /// the templates come from an app.
     pub repeated_revision: Option<Digest>,
-    /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
+    /// The revision that the record named when a rollback or a prune was decided. It is empty if the record named
+    /// none.
     pub expected_revision: Option<String>,
     /// In a rollback, the resources to which the stack goes back.
     pub rollback_resources: Option<RollbackResources>,
@@ -171,7 +176,7 @@ pub struct StackConfig {
     pub unnamed_stage: Option<String>,
     /// The ids of the resources that the metadata of the assembly excludes from moves.
     pub do_not_refactor: Vec<ResourceAddress>,
-    /// The alarms to watch from now on. Without them, those on record stay.
+    /// The rollback alarms from the input. If it names none, the recorded alarms stay.
     pub new_triggers: Option<RollbackTriggers>,
     /// What the input says about the expiry.
     pub expiry: Option<ExpiryRequest>,
@@ -183,10 +188,11 @@ pub struct StackConfig {
 pub struct StackTreeIds {
     pub region: Region,
     pub ids: Vec<String>,
-    /// When CloudFormation had updated the stack when it was read, unless it is on record already.
+    /// The time of the last update in CloudFormation, as read by this run. It is `None` if cdkd has a record already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_update: Option<Timestamp>,
-    /// The outputs that others use. If there are any, the first stack becomes a proxy stack with them instead of being deleted.
+    /// The outputs that other stacks use. If there are any, the root stack is not deleted, but becomes a proxy stack:
+    /// a CloudFormation stack that only provides these outputs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
 }
@@ -198,10 +204,11 @@ pub struct GivenParameters {
     pub run: IndexMap<String, String>,
     /// The values in the manifest of the assembly.
     pub manifest: IndexMap<String, String>,
-    /// For a new stack, the values of the last deploy of the stacks that it takes over, in stored form.
+    /// For a new stack, the last deployed values of the stacks that it replaces. Secrets appear as dynamic
+    /// references.
     #[serde(default, skip_serializing_if = "is_default")]
     pub inherited: Map<String, Value>,
-    /// Whether the values of the last deploy do not count.
+    /// Whether the values of the last deploy are ignored.
     #[serde(default, rename = "ignoresPrevious", skip_serializing_if = "is_default")]
     pub ignores_previous: bool,
     /// In a rollback, the values of the earlier revision. They take the place of those of the last deploy.
@@ -209,12 +216,12 @@ pub struct GivenParameters {
     pub restored: Option<Map<String, Value>>,
 }
 
-/// The templates of a stack, and the places of the assets to which they refer.
+/// The templates of a stack, and the locations of their assets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Templates {
-    /// The digests of the templates by their paths. That of the stack has the empty path, and those of nested
-    /// stacks come after their parents'. [`Templates::key_of`] says where the templates are.
+    /// The digests of the templates, by stack path. The root stack has the empty path, and a nested stack comes after
+    /// its parent. [`Templates::key_of`] says where the templates are stored.
     pub digests: IndexMap<StackPath, Digest>,
     /// The redirections of the assets. There are none if the assets stay where the assembly says.
     #[serde(default, skip_serializing_if = "AssetRedirections::is_empty")]
@@ -235,7 +242,7 @@ impl RunConfig {
         stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
     }
 
-    /// Returns the stacks of the run for which one waits, directly or through others.
+    /// Returns the stacks of the run for which the stack `key` waits, directly or indirectly.
     pub fn before(&self, key: &RecordKey) -> Vec<RecordKey> {
         let stacks: BTreeMap<String, &StackOfLevel> =
             self.levels.iter().flatten().map(|stack| (id_in_run(&stack.key()), stack)).collect();
@@ -280,8 +287,8 @@ impl RunConfig {
         edges
     }
 
-    /// Returns the lookups with which a stack is evaluated before the run is carried out. An earlier stack of the run may
-    /// create the SSM parameters that this one uses.
+    /// Returns the lookups for planning a stack before the run has deployed anything. An earlier stack of the run may
+    /// create the SSM parameters that this stack uses.
     pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
         if self.reads_from_run(key) { Lookups::before_others() } else { Lookups::default() }
     }
@@ -323,14 +330,16 @@ impl DestroyTask {
 }
 
 impl DeployTask {
-    /// Whether the run deploys an app, and has stacks that may follow. The alarms of those that do count too.
+    /// Whether the run deploys an app and has *followers*: stacks that are redeployed only to get new values from the
+    /// others. The run then also watches the alarms of the followers that change.
     pub fn watches_followers(&self) -> bool {
         self.kind == RunKind::Deploy
             && self.stacks.iter().any(|stack| stack.reason == StackReason::Follower)
             && self.stacks.iter().any(|stack| stack.repeated_revision.is_none())
     }
 
-    /// Returns what a dry run has noted while it read the assembly, and what a deploy fails with at that point.
+    /// Returns the errors that a dry run collected while it read the assembly. A real deploy would have failed with
+    /// them.
     pub fn refusals_as_errors(&self) -> Vec<Error> {
         self.refusals.iter().map(Cause::to_error).collect()
     }
@@ -343,15 +352,15 @@ impl DeployTask {
             || self.stacks.iter().any(|stack| stack.expected_revision.is_some())
     }
 
-    /// Whether a dry run has found that CloudFormation has deployed a stack.
+    /// Whether a dry run has found that the stack is managed by CloudFormation.
     pub fn is_of_cloudformation(&self, key: &RecordKey) -> bool {
         let mut refusals =
             self.refusals.iter().filter(|refusal| refusal.code == Code::DeployedByCloudFormation.name());
         refusals.any(|refusal| refusal.details.get("stack").is_some_and(|name| name == key.stack.as_str()))
     }
 
-    /// Returns those edges of the run's order that lead from a stack which leaves to one which may get its resources. The first has to
-    /// let go of them before the second may delete any.
+    /// Keeps those edges of `order` whose consumer leaves the app, and may move resources to the producer. The
+    /// leaving stack has to give up these resources before the producer may delete any of them.
     pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         let leaves = |key: &RecordKey| self.stack(key).is_ok_and(|stack| stack.reason.leaves());
         let moves_back = |stack: &StackConfig| {
@@ -366,7 +375,7 @@ impl DeployTask {
         self.stacks.iter().filter(|stack| stack.reason.leaves()).map(StackConfig::key).collect()
     }
 
-    /// Whether exports in use are retired, if the templates no longer have them.
+    /// Whether an export that has left the template is kept (*retired*) as long as other stacks import it.
     pub fn retires(&self) -> bool {
         self.options.on_export_removal == OnExportRemoval::Retire
     }
@@ -382,7 +391,7 @@ impl DeployTask {
 }
 
 impl StackConfig {
-    /// Creates the settings of a chosen stack that has none.
+    /// Creates the default settings for a stack that the user has selected.
     pub fn new(key: &RecordKey) -> Self {
         Self {
             stack: key.stack.clone(),
@@ -417,7 +426,7 @@ impl StackConfig {
     /// Returns the settings that decide the plan of the stack. Saved plans have a digest of exactly this form.
     pub fn planned_part(&self) -> Value {
         let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
-        // A stack expires some time after its deploy, not after its plan.
+        // The expiry is left out, because it is counted from the deploy, not from the plan.
         serde_json::json!(Self {
             reason,
             expiry: None,
@@ -427,7 +436,7 @@ impl StackConfig {
         })
     }
 
-    /// Returns which values of parameters the deploy checks the results of macros against.
+    /// Returns which parameter values must match those with which the macros were expanded.
     pub const fn macro_check(&self) -> MacroCheck {
         if self.rollback_resources.is_some() || self.adopted.is_some() {
             MacroCheck::Nothing
@@ -444,41 +453,42 @@ impl StackConfig {
         given.or_else(|| record.deploy()?.rollback_triggers)?.if_any()
     }
 
-    /// Returns when the stack expires after the deploy. One that begins with resources from elsewhere does not count as new.
+    /// Returns when the stack expires after the deploy. A stack that starts with adopted, imported or moved resources
+    /// is not treated as new.
     pub fn expires_at(&self, record: &Record) -> Option<Timestamp> {
         let deploy = record.deploy().unwrap_or_default();
-        // What one app has meant to go, another may mean to last.
+        // An expiry applies only to the app that set it. Another app that takes the stack over may want to keep it.
         let keeps_owner = deploy.app.as_ref().map(|app| &app.name) == self.app.as_ref().map(|app| &app.name);
-        let before = if keeps_owner { deploy.expiry() } else { None };
-        let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return before };
+        let recorded_expiry = if keeps_owner { deploy.expiry() } else { None };
+        let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return recorded_expiry };
         let takes_over = self.adopted.is_some()
             || !self.existing.is_empty()
             || record.arrived_resources().next().is_some();
-        lifetime.applied(before, record.is_new() && !takes_over, requested_at)
+        lifetime.applied(recorded_expiry, record.is_new() && !takes_over, requested_at)
     }
 
-    /// Returns the date that the input gives to a stack which expires already, unless it has a later one.
+    /// Returns the expiry from the input, if the stack already has an expiry and the requested one takes its place.
     pub fn extended_expiry(&self, record: &Record) -> Option<Timestamp> {
         let ExpiryRequest { lifetime, requested_at } = self.expiry?;
         let requested = lifetime.applied(None, true, requested_at)?;
         (record.expiry().is_some() && self.expires_at(record) == Some(requested)).then_some(requested)
     }
 
-    /// Notes the digests of the templates, which are given by path. Returns them with the keys under which they have to be written.
+    /// Stores the digest of each template, given by stack path. Returns each template with the S3 key to write it to.
     pub fn set_templates(
         &mut self,
         run: &Run,
         templates: impl IntoIterator<Item = (StackPath, Vec<u8>)>,
     ) -> Vec<(String, Vec<u8>)> {
         let root = RecordKey::new(self.stack.clone(), self.region.clone());
-        let mut placed = Vec::new();
+        let mut objects = Vec::new();
         self.templates.digests.clear();
         for (path, template) in templates {
             let key = self.templates.key_of(run, &path.record_key(&root));
             self.templates.digests.insert(path, Digest::compute(&template));
-            placed.push((key, template));
+            objects.push((key, template));
         }
-        placed
+        objects
     }
 }
 

@@ -1,5 +1,8 @@
-//! The form in which `run.json` has a deploy and its stacks. Runs of earlier versions of cdkd and the digests
-//! in saved plans depend on it.
+//! The JSON layout of [`DeployTask`] and [`StackConfig`] in `run.json`.
+//!
+//! The layout cannot change, because runs of earlier versions of cdkd and the digests in saved plans depend on it.
+//! Serde converts through the types of this file, so the types that the code uses are free to have other names and
+//! groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +79,7 @@ impl From<StoredTask> for DeployTask {
         for stack in &mut stacks {
             stack.unnamed_stage = review.unnamed_stages.remove(&id_in_run(&stack.key()));
         }
+
         Self {
             options,
             guards: Guards {
@@ -146,27 +150,29 @@ impl From<DeployTask> for StoredTask {
 /// Writes the options together with those that earlier versions of cdkd require even if they have their defaults.
 fn with_required_options<S: serde::Serializer>(
     options: &Options,
-    to: S,
+    serializer: S,
 ) -> std::result::Result<S::Ok, S::Error> {
     let Options { rollback, fail, cfn_fallback, on_export_change, wait, service_calls, lock_timeout, .. } =
         options;
-    let mut all = serde_json::json!({
+    let mut fields = serde_json::json!({
         "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
         "serviceCalls": service_calls, "lockWaitSeconds": lock_timeout.lock_wait_seconds, "supersede": lock_timeout.supersede,
     });
     for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
-        all[name] = value.clone();
+        fields[name] = value.clone();
     }
-    all.serialize(to)
+    fields.serialize(serializer)
 }
 
-/// Reads the options. What decides whether a run may change or roll back something is not guessed.
-fn required_options<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::Result<Options, D::Error> {
-    let all = Map::deserialize(from)?;
+/// Reads the options. Those that decide whether a run may change or roll back something are required, not defaulted.
+fn required_options<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> std::result::Result<Options, D::Error> {
+    let fields = Map::deserialize(deserializer)?;
     let required = ["rollback", "fail", "cfnFallback", "onExportChange", "wait", "serviceCalls"];
-    match required.into_iter().find(|name| !all.contains_key(*name)) {
+    match required.into_iter().find(|name| !fields.contains_key(*name)) {
         Some(name) => Err(serde::de::Error::missing_field(name)),
-        None => serde_json::from_value(all.into()).map_err(serde::de::Error::custom),
+        None => serde_json::from_value(fields.into()).map_err(serde::de::Error::custom),
     }
 }
 

@@ -219,7 +219,8 @@ impl Judge<'_> {
                 warnings.push(format!(
                     "this deploy recreates resources of {key}. These stacks read from it, and keep the old values until you deploy \
                      them: {}",
-                    consumers.join(", ")));
+                    consumers.join(", ")
+                ));
             }
         }
 

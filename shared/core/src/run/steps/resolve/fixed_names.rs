@@ -1,6 +1,8 @@
-//! Chooses the fixed names to look up in AWS: to import what has them, or to predict that a create will fail.
+//! Chooses the fixed physical names, such as a `BucketName`, that `resolve` looks up in AWS before resources are
+//! created with them.
 //!
-//! A deploy is never refused for a prediction, because AWS has the last word. At most it stops to ask.
+//! If a resource with such a name exists, it is either imported, or the plan predicts that the create will fail. A
+//! prediction never refuses a deploy, because only AWS knows for sure. At most, the deploy stops to ask the user.
 
 use crate::error::Error;
 use crate::name::Account;
@@ -10,7 +12,7 @@ use crate::stack_plan::Operation;
 use crate::stack_plan::checks::diagnostics::{FixedName, check_properties, fixed_names};
 
 /// How many names of a stack are looked up for a prediction. The plan must stay quick, and the deploy finds out anyway.
-const MOST: usize = 64;
+const MAX_CHECKED_NAMES: usize = 64;
 
 /// A name that a create needs. If a resource has it, `importExistingResources` imports that resource.
 pub struct ImportableName<'p> {
@@ -22,7 +24,7 @@ pub fn importable_names<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Imp
     let mut names = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
         for name in fixed_names(planned.plan(), &stack.record, account) {
-            // An open call of another run may have created the resource for this very stack.
+            // An unfinished AWS call of another run may have created the resource for this very stack.
             if name.is_importable() && !stack.open_calls.contains(&name.step.address) {
                 names.push(ImportableName { stack, name });
             }
@@ -40,24 +42,24 @@ pub fn names_to_check<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Vec<F
         let key = stack.key();
         let mut names = Vec::new();
 
-        // A stack that CloudFormation has needs no other names, but an adoption.
+        // A stack that CloudFormation manages is skipped: its names are taken, but the remedy is an adoption.
         if !plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(key)) {
             names = fixed_names(planned.plan(), &stack.record, account);
         }
 
-        // An earlier stack may give a name up in time.
+        // An earlier stack of the run may delete the resource that has the name now.
         for earlier in &deployments[..position] {
             if earlier.stack.key().region == key.region {
-                names.retain(|name| !gives_up(earlier, name));
+                names.retain(|name| !frees_name(earlier, name));
             }
         }
-        names.truncate(MOST);
+        names.truncate(MAX_CHECKED_NAMES);
         all_names.push(names);
     }
     all_names
 }
 
-fn gives_up(deployment: &Deployment, wanted: &FixedName<'_>) -> bool {
+fn frees_name(deployment: &Deployment, wanted: &FixedName<'_>) -> bool {
     deployment.planned.plan().deletes.iter().any(|step| {
         step.operation == Operation::Delete
             && step.type_name == wanted.step.type_name

@@ -1,5 +1,8 @@
-//! Finds the stacks from which resources may move into a run. If the record of one is [lost](crate::revision::lost), the stack does not
-//! join the run, so its resources would be created anew.
+//! Finds the stacks outside of a run from which resources may move into it, so that `resolve` can check that their
+//! state records exist.
+//!
+//! If such a record is [lost](crate::revision::lost), its stack does not join the run, and the resources would be
+//! created a second time instead of being moved. The run is refused then.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +25,7 @@ pub fn regions_with_creates<'p>(plan: &'p RunPlan<'_>) -> BTreeSet<&'p Region> {
     regions
 }
 
-/// Returns the stacks outside of the run from which the input moves resources into it.
+/// Returns the stacks outside of the run from which a mapping file moves resources into the run.
 pub fn listed_sources(
     plan: &RunPlan<'_>,
     task: &DeployTask,
@@ -42,7 +45,7 @@ pub fn listed_sources(
     Ok(Vec::from_iter(sources))
 }
 
-/// Returns the apps from whose stacks resources may move without being listed.
+/// Returns the apps from whose stacks `--moves auto` may move resources.
 pub fn source_apps(task: &DeployTask) -> BTreeSet<&str> {
     if !task.requests.moves.auto {
         return BTreeSet::new();

@@ -1,5 +1,8 @@
-//! What the function `resolve` decides between its reads: what to read next, and what follows from the results. The plans themselves
-//! are made in [`crate::run::stack`] and [`crate::run::plan`]. Start at [`stored_stack`], from which the plan of each stack begins.
+//! The decisions of the `resolve` function, which plans a run and each of its stacks.
+//!
+//! The function alternates between reading from AWS and calling these modules, which say what to read next and what
+//! follows from the results. The plans themselves are made in [`crate::run::stack`] and [`crate::run::plan`]. Start
+//! with [`stored_stack`], where the plan of each stack begins.
 
 pub mod fixed_names;
 pub mod lost_sources;

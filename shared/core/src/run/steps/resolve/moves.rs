@@ -1,4 +1,7 @@
-//! Decides whether a run searches for [moves](crate::run::moves), and which of them it offers.
+//! Helpers for the search for [moves](crate::run::moves), the resources that get another logical id or stack.
+//!
+//! The `resolve` function searches before it plans the stacks. It makes the moves that the input asks for, and may
+//! *offer* further ones: the plan then suggests `--moves auto`.
 
 use crate::error::Result;
 use crate::input::moves::MoveResources;
@@ -25,9 +28,10 @@ pub fn needs_search(run: &Run, task: &DeployTask, stacks: &[UnplannedStack]) -> 
     makes_offers(run, task) || is_unfinished || goes_back || is_asked
 }
 
-/// Returns the moves to offer, of those that a search has found beyond the decided ones.
+/// Returns the moves to offer. `found` are the moves that the search has found beyond the decided ones.
 pub fn worth_offering(found: Vec<Move>) -> Vec<Move> {
-    // Within a stack, an attachment gets another logical id without harm, so nobody is asked about that alone.
+    // An attachment, such as a bucket policy, can get another logical id within its stack without harm. That alone is
+    // not worth a question.
     let is_harmless =
         |moved: &Move| moved.from.stack == moved.to.stack && facts(&moved.type_name).identity.is_attachment;
 
@@ -45,8 +49,8 @@ pub fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {
 pub fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
     let mut planned_stacks = PlannedStacks::default();
     for stack in stacks {
-        for of in stack.names()? {
-            planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter());
+        for exports in stack.names()? {
+            planned_stacks.add(&exports.key, exports.before.as_ref(), exports.names.iter());
         }
     }
     planned_stacks.check()?;

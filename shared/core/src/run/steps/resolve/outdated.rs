@@ -1,4 +1,7 @@
-//! Says whose run has outdated a plan.
+//! Completes the error `PlanOutdated` when another run has changed a stack since its plan was made.
+//!
+//! The `resolve` function reads the newest entry of the stack's history, so that the user learns who has deployed it,
+//! and when.
 
 use crate::error::Error;
 use crate::name::RecordKey;
@@ -6,7 +9,7 @@ use crate::revision::history::EntryKey;
 use crate::run::documents::history::StoredEntry;
 use crate::text::format_time;
 
-/// Adds the last run of a changed stack to an error.
+/// Adds the name, time and author of the last run on `stack` to an error.
 pub fn with_last_run(error: Error, stack: &RecordKey, last: EntryKey, stored: StoredEntry) -> Error {
     let claims = stored.entry.claims;
     let message = format!(

@@ -1,4 +1,8 @@
-//! Decides what `prepare` writes and responds once the plan of a deploy is judged, and which stacks have nothing to do.
+//! Decides the results of the step `prepare`, once the plan of a whole deploy has passed its checks.
+//!
+//! The `resolve` function writes the documents of a [`Preparation`], and returns a [`PrepareResponse`] to the state
+//! machine. The response says above all which stacks are unchanged, and so skip their *turn*: the steps that deploy
+//! one stack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +24,7 @@ use crate::run::steps::unchanged::UnchangedStacks;
 use crate::run::{Document as _, Run, StackRef, early, id_in_run};
 use crate::timestamp::Timestamp;
 
-/// What later steps have to know.
+/// The response of `prepare` to the state machine.
 #[derive(Serialize)]
 pub struct PrepareResponse {
     /// The run, with the digests of its new documents.
@@ -55,7 +59,7 @@ impl From<Run> for PrepareResponse {
     }
 }
 
-/// What is known of a deploy when its plan has passed the verdict.
+/// A deploy whose plan has passed all checks.
 pub struct JudgedDeploy<'c> {
     pub plan: RunPlan<'c>,
     pub verdict: Verdict,
@@ -73,7 +77,8 @@ pub struct Preparation {
     /// The entry for the log of deploys.
     pub summary: Option<(LogKey, DeploySummary)>,
     pub entries_of_moves: Vec<HistoryEntry>,
-    /// The unchanged stacks whose last deploy has failed. They have no commit, which would note the success.
+    /// The unchanged stacks whose last deploy failed. They skip the step `commit`, which would otherwise record the
+    /// success.
     pub failures_to_clear: Vec<RecordKey>,
     early: Vec<String>,
 }
@@ -102,7 +107,8 @@ impl Preparation {
             }
         }
 
-        // A stack without its assets is going to fail, so that early creates would only have to be rolled back.
+        // A stack whose assets could not be published is going to fail, so early creates would only have to be rolled
+        // back.
         if may_start_early
             && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME))
         {
@@ -122,7 +128,7 @@ impl Preparation {
         Ok(Self { prepared, unchanged, summary, entries_of_moves, failures_to_clear, early })
     }
 
-    /// `run` has the digests of the new documents.
+    /// Returns the response. `run` has the digests of the new documents.
     pub fn into_response(self, run: Run, config: &RunConfig) -> PrepareResponse {
         let needs = self.unchanged.bypass(&config.levels);
 
@@ -137,8 +143,8 @@ impl Preparation {
     }
 }
 
-/// Returns the history entries of the deployed stacks whose resources move. Moves come before the turn of any stack, and a rollback
-/// has to find them also if that turn never comes. If it does, it writes the entry again.
+/// Returns the history entries of the deployed stacks whose resources move. The moves are made before any stack's
+/// turn, and a rollback has to find them even if that turn never comes. The turn writes the entry again.
 fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
     let mut entries = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
@@ -152,7 +158,8 @@ fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
     Ok(entries)
 }
 
-/// Whether a deployment of the plan can count as unchanged. With moves, the plans were made from records that exist only in memory.
+/// Whether any stack of the plan can be skipped as unchanged. With moves none can, because the plans were made from
+/// records that exist only in memory.
 pub fn may_have_unchanged(plan: &RunPlan<'_>) -> bool {
     plan.moves.decided.is_empty()
 }
@@ -180,7 +187,7 @@ pub fn unchanged_stacks(
     // A stack is certain to be unchanged only if no stack before it may give it another value.
     let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for (Deployment { stack, planned }, given) in plan.deployments().zip(stacks) {
-        // Only its turn reports that the assets of a stack could not be published, and what its recovery has found.
+        // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run.
         let has_report = given.documents.contains_key(UnpublishedAssets::NAME) || Done::count(given) > 0;
         let idle = if has_report { None } else { idle_commits.remove(stack.key()) };
         if certainty.add(stack, planned, idle.is_some()) {
@@ -194,8 +201,8 @@ pub fn unchanged_stacks(
     unchanged
 }
 
-/// Returns the stacks of a run without the unchanged ones. These get no turn and keep their imports, so the handshake treats them as
-/// outside of the run.
+/// Returns the stacks of a run without the unchanged ones. Those get no turn and keep their imports, so the checks of
+/// references treat them as outside of the run.
 pub fn stacks_with_turns(config: &RunConfig, prepared: Option<&Prepared>) -> Vec<RecordKey> {
     let mut stacks = config.stacks();
 

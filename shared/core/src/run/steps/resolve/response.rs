@@ -1,4 +1,6 @@
-//! What `resolve` tells the state machine about a stack.
+//! The response of the `resolve` function after it has planned one stack.
+//!
+//! The state machine cannot read the plan, so it chooses the next steps of the stack by these counts and flags.
 
 use serde::Serialize;
 
@@ -14,13 +16,15 @@ pub struct Resolved {
     /// The number of steps before outputs and exports are published.
     pub applies: usize,
     pub deletes: usize,
-    /// Whether other stacks of the run still use what this one takes away. Then its deletes wait until those
-    /// are deployed.
+    /// Whether other stacks of the run still use what this stack removes. Its deletes then wait until they are
+    /// deployed.
     pub held: bool,
-    /// Whether the clean-up may delete a resource that other stacks may hold, so that `strong-ref-scan` has to come before it.
+    /// Whether the clean-up may delete a resource whose value other stacks use, so that `strong-ref-scan` has to run
+    /// first.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scan: bool,
-    /// Whether the stack has a proxy stack, which must not wait for these deletes to get the new exports.
+    /// Whether the stack has a proxy stack, which provides its exports to CloudFormation. It must get the new exports
+    /// without waiting for the deletes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub proxy: bool,
     /// Whether the run watches alarms, so that the stack is [staged](crate::run::steps::stage) instead of published.
@@ -41,7 +45,8 @@ impl Resolved {
         let changes = plan.has_steps() || plan.publishes;
         Self {
             outcome: if changes { Changes::Changes } else { Changes::Unchanged },
-            // `provision` may have to read attributes that only outputs use, and looks after the proxy stack.
+            // Even without steps, `provision` may have to run: it reads attributes that only outputs use, and updates
+            // the proxy stack.
             applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
             deletes: plan.deletes.len(),
             held: plan.coordination.delays_deletes()

@@ -1,4 +1,8 @@
-//! Finds the resources that have left the records, and that a plan may reuse or leave behind.
+//! Finds the resources that a stack has retained in earlier deploys, and that matter to the creates of a plan.
+//!
+//! A retained resource has left the state record, but stays in AWS. If it has the fixed name that a create needs, the
+//! plan can reuse it. If it is a *store* (a resource with data) and the plan creates an empty one instead, the user
+//! has to be told. The `resolve` function reads the history of the stack for this search.
 
 use crate::address::ResourceAddress;
 use crate::name::ResourceType;
@@ -22,9 +26,9 @@ pub struct RetainedSearch<'p> {
 
 /// What the history says that a stack has retained. It may have been deleted or taken over since.
 pub struct RetainedCandidates {
-    /// The resources that have the names which the plan needs.
+    /// The retained resources that have the fixed names which the plan needs.
     pub under_names: RetainedResources,
-    /// The stores whose places new ones would take.
+    /// The retained stores that the plan would replace with new ones.
     pub predecessors: RetainedResources,
 }
 
@@ -38,7 +42,7 @@ impl<'p> RetainedSearch<'p> {
             unused: RetainedResources::new(),
         };
 
-        // A rollback knows by itself which resources return.
+        // A rollback has its own list of the resources to reuse.
         if stack.rollback_resources().is_none() {
             search.unused = plan.unused_stores(record);
             search.new_stores = plan.new_stores();
@@ -46,7 +50,7 @@ impl<'p> RetainedSearch<'p> {
         search
     }
 
-    /// Whether the plan has such a create.
+    /// Whether the plan has a create for which the history has to be searched.
     pub fn needs_history(&self) -> bool {
         !self.names.is_empty() || !self.new_stores.is_empty() || !self.unused.is_empty()
     }

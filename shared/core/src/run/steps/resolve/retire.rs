@@ -1,4 +1,8 @@
-//! Finds the exports that a run [retires](retired_exports), or keeps retired.
+//! Finds the exports that a run [retires](retired_exports): they have left the template, but stay for the stacks that
+//! still import them.
+//!
+//! The `resolve` function calls [`exports_that_may_stay`], looks up the importers of these exports, and passes them
+//! to [`retire_exports`].
 
 use std::collections::BTreeSet;
 
@@ -8,24 +12,26 @@ use crate::references::planned_stacks::PlannedStacks;
 use crate::run::stack::UnplannedStack;
 use crate::run::stack::references::retired_exports::{self, Candidate};
 
-/// Returns for each stack the exports that it gives up, and that stay if another stack imports them. Without `is_asked`, only those can
-/// stay that are retired already, or that a leftover in a stack of the run imports.
+/// Returns, for each stack, the removed exports that stay if another stack imports them.
+///
+/// `is_asked` says that the input asks to retire exports. Otherwise an export can stay only if it is retired already,
+/// or if a stack of the run imports it for a resource whose delete keeps failing.
 pub fn exports_that_may_stay(
     stacks: &[UnplannedStack],
     planned_stacks: &PlannedStacks,
     is_asked: bool,
 ) -> Vec<Vec<ExportName>> {
     let dropped = planned_stacks.dropped();
-    let of_leftovers: BTreeSet<ExportName> =
+    let imported_by_leftovers: BTreeSet<ExportName> =
         stacks.iter().flat_map(UnplannedStack::imports_of_leftovers).collect();
 
     let mut exports = Vec::new();
     for stack in stacks {
         let key = stack.key();
-        let before = stack.record.retired_exports();
-        // An export that moves to another stack stays by itself.
+        let already_retired = stack.record.retired_exports();
+        // An export that moves to another stack need not be retired.
         let may_stay = |name: &ExportName| {
-            (is_asked || before.contains_key(name) || of_leftovers.contains(name))
+            (is_asked || already_retired.contains_key(name) || imported_by_leftovers.contains(name))
                 && !planned_stacks.will_export(&key.region, name)
         };
         let given_up = dropped.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name));
@@ -34,7 +40,7 @@ pub fn exports_that_may_stay(
     exports
 }
 
-/// Tells each stack which of the exports that it gives up stay for others, and returns all of these.
+/// Marks in each stack the removed exports that stay for other stacks, and returns all of them.
 pub fn retire_exports(
     stacks: &mut [UnplannedStack],
     planned_stacks: &PlannedStacks,

@@ -1,4 +1,8 @@
-//! Makes the starting point of a plan from what is stored about a stack.
+//! Turns what is stored about a stack into the starting point of its plan.
+//!
+//! The `resolve` function reads the state records and the last deployed templates into a [`StoredStack`]. That
+//! becomes a [`Baseline`], which gives the parameters their previous values, and then, with the new templates, an
+//! [`UnplannedStack`].
 
 use std::collections::BTreeSet;
 
@@ -22,7 +26,7 @@ use crate::timestamp::Timestamp;
 /// What the state bucket and the step `begin` say about a stack.
 pub struct StoredStack {
     pub records: FoundRecords,
-    /// Whether the stack has a stored record, and not only changes in a journal.
+    /// Whether the stack has a stored record, and not only changes in its journal (the log of a run's AWS calls).
     pub has_stored_root: bool,
     /// What the stack was last deployed from.
     pub revision: Option<Revision>,
@@ -45,7 +49,7 @@ pub struct Baseline {
 }
 
 impl StoredStack {
-    /// Refuses a stack that is not what the run expects to deploy again.
+    /// Refuses a stack that another run has deployed since this run decided to redeploy, roll back or prune it.
     pub fn check(&self, inputs: &StackInputs) -> Result<()> {
         check_is_deployed(&inputs.key, &inputs.config, self.revision.as_ref())?;
         check_is_expected(&inputs.key, &inputs.config, self.records.root.as_ref())
@@ -114,7 +118,7 @@ impl Baseline {
     }
 }
 
-/// Tells a stack in its turn what the plan of the whole run has decided about it.
+/// Copies into a stack what the plan of the whole run has decided about it, before the stack is planned again.
 pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
     stack.recreate.clone_from(&prepared.recreate);
     stack.existing.extend(prepared.existing.clone());
