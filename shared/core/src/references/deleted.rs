@@ -1,4 +1,12 @@
-//! The resources that a run replaces or deletes, with all that tells whether a value names one of them.
+//! Describes the resources that a deploy or destroy replaces or deletes, and finds out whether a value refers to one of
+//! them.
+//!
+//! If a deploy replaces a queue, for example, an export with the ARN of the old queue refers to it.
+//! [`dependents`](super::dependents) uses this to find the stacks that would break.
+//!
+//! Most exported values have a [`Provenance`], which lists the resources that the value was computed from. It
+//! identifies each physical resource by a *fingerprint*. If the provenance is missing or incomplete, the text of the
+//! value is searched for physical ids and attributes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +18,16 @@ use crate::address::ResourceAddress;
 use crate::name::{ExportName, StackName};
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 
+/// The physical resources that a run replaces or deletes in one stack and its nested stacks.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeletedResources {
-    /// The logical ids of resource states whose resource is replaced or deleted.
-    ids: BTreeSet<ResourceAddress>,
-    /// The resources of those resource states, and earlier ones that still have to be deleted.
+    /// The addresses whose current resource is replaced or deleted.
+    addresses: BTreeSet<ResourceAddress>,
+    /// The current resources at those addresses, and old resources that an earlier run has not deleted yet.
     resources: Vec<DeletedResource>,
-    /// The stacks from which some of them have moved here.
+    /// The stacks from which some of the resources have moved into this stack.
     pub(super) former_stacks: BTreeSet<StackName>,
-    /// The stack's own exports that name one of them now, each with its logical id.
+    /// The exports of this stack that refer to a deleted resource, each with the address of that resource.
     pub(super) exports: BTreeMap<ExportName, ResourceAddress>,
 }
 
@@ -26,37 +35,45 @@ pub struct DeletedResources {
 struct DeletedResource {
     address: ResourceAddress,
     fingerprint: String,
-    /// The texts that identify the resource.
-    texts: Vec<String>,
+    /// The physical id and the attributes, such as the ARN, by which the resource is recognized in a value.
+    identifying_texts: Vec<String>,
+}
+
+impl DeletedResource {
+    fn occurs_in(&self, text: &str) -> bool {
+        self.identifying_texts.iter().any(|name| contains_name(text, name))
+    }
 }
 
 impl DeletedResources {
-    /// `ids` are the resource states of the record whose resources go. `deleted` are all resources that go,
-    /// each with its logical id and its fingerprint.
+    /// `addresses` are the entries of the state record whose current resource is replaced or deleted. `deleted` lists
+    /// each physical resource to delete, with its address and its fingerprint.
     pub(crate) fn new(
         record: &Record,
-        ids: BTreeSet<ResourceAddress>,
+        addresses: BTreeSet<ResourceAddress>,
         deleted: &[(&ResourceAddress, String, &ResourceState)],
     ) -> Self {
         if deleted.is_empty() {
             return Self::default();
         }
-        let kept = KeptResources::new(record, |id| ids.contains(id));
-        let describe =
-            |(logical_id, fingerprint, state): &(&ResourceAddress, String, &ResourceState)| DeletedResource {
-                address: (*logical_id).to_owned(),
+
+        let kept = KeptResources::new(record, |address| addresses.contains(address));
+        let mut resources = Vec::new();
+        let mut former_stacks = BTreeSet::new();
+        for (address, fingerprint, state) in deleted {
+            resources.push(DeletedResource {
+                address: (*address).to_owned(),
                 fingerprint: fingerprint.clone(),
-                texts: kept.identities(state),
-            };
-        Self {
-            resources: deleted.iter().map(describe).collect(),
-            former_stacks: deleted.iter().filter_map(|(.., state)| state.former_stack()).collect(),
-            exports: BTreeMap::new(),
-            ids,
+                identifying_texts: kept.identities(state),
+            });
+            former_stacks.extend(state.former_stack());
         }
+
+        Self { resources, former_stacks, exports: BTreeMap::new(), addresses }
     }
 
-    /// Adds what a plan knows of the stack's own exports, which may be more than its record says.
+    /// Adds the exports that the plan withdraws because they refer to a deleted resource. The plan may know of
+    /// references that the state record does not have.
     #[must_use]
     pub fn named_by(mut self, withdrawals: &[Withdrawal]) -> Self {
         for Withdrawal { name, why } in withdrawals {
@@ -67,14 +84,19 @@ impl DeletedResources {
         self
     }
 
-    /// Adds the exports that go to another stack of the tree, if they seem to come from these resources.
+    /// Adds the exports that move between a stack and its nested stacks, if they refer to a deleted resource.
+    /// `inferred` has the provenances that the plan has worked out for values whose record has none.
     #[must_use]
     pub fn inferred(mut self, withdrawals: &[Withdrawal], inferred: &Provenances) -> Self {
-        for Withdrawal { name, .. } in withdrawals.iter().filter(|withdrawal| withdrawal.why == Why::Moves) {
-            let named =
-                inferred.get(name).into_iter().flatten().find_map(|provenance| self.among(provenance).next());
-            if let Some(id) = named.map(|(id, _)| id.to_owned()) {
-                self.exports.insert(name.clone(), id);
+        for Withdrawal { name, why } in withdrawals {
+            if *why != Why::Moves {
+                continue;
+            }
+            let Some(provenances) = inferred.get(name) else { continue };
+
+            let source = provenances.iter().find_map(|provenance| self.first_source_of(provenance));
+            if let Some(address) = source.cloned() {
+                self.exports.insert(name.clone(), address);
             }
         }
         self
@@ -84,59 +106,69 @@ impl DeletedResources {
         self.resources.is_empty()
     }
 
-    /// Returns the texts that identify the resources.
+    /// Returns the physical ids and attributes by which the deleted resources are recognized in a value.
     pub(crate) fn identities(&self) -> impl Iterator<Item = &str> {
-        self.resources.iter().flat_map(|deleted| &deleted.texts).map(String::as_str)
+        self.resources.iter().flat_map(|deleted| &deleted.identifying_texts).map(String::as_str)
     }
 
     pub(super) fn logical_ids(&self) -> impl Iterator<Item = &ResourceAddress> {
         self.resources.iter().map(|deleted| &deleted.address)
     }
 
-    /// Returns the logical ids of those from which a value comes, each with the stacks through which it has come.
+    /// Returns the deleted resources that a value was computed from, according to its provenance. Each address is
+    /// paired with the stacks that have passed the value on through their exports.
     pub(crate) fn among<'r>(
         &'r self,
-        of: &'r Provenance,
+        provenance: &'r Provenance,
     ) -> impl Iterator<Item = (&'r ResourceAddress, &'r [String])> {
-        let found = |deleted: &'r DeletedResource| {
-            Some((&deleted.address, of.resources.get(&deleted.fingerprint)?.as_slice()))
-        };
-        self.resources.iter().filter_map(found)
+        self.resources.iter().filter_map(move |deleted| {
+            let via_stacks = provenance.resources.get(&deleted.fingerprint)?;
+            Some((&deleted.address, via_stacks.as_slice()))
+        })
     }
 
-    /// Returns the logical id of one of these resources that a value of the stack's own export names. If the record does not say where
-    /// all of it comes from, the references of its expression count, and so do the physical ids and attributes in its text.
+    /// Returns the first deleted resource that a provenance lists.
+    fn first_source_of<'r>(&'r self, provenance: &'r Provenance) -> Option<&'r ResourceAddress> {
+        let (address, _) = self.among(provenance).next()?;
+        Some(address)
+    }
+
+    /// Returns a deleted resource that the value of one of this stack's exports refers to. `references` are the
+    /// resources that the output's expression names in the template.
     pub(crate) fn named<'r>(
         &'r self,
         value: &Value,
         provenance: Option<&'r Provenance>,
         mut references: impl Iterator<Item = &'r ResourceAddress>,
     ) -> Option<&'r ResourceAddress> {
-        let known = provenance.and_then(|provenance| self.among(provenance).next()).map(|(id, _)| id);
-        if known.is_some() || provenance.is_some_and(|provenance| !provenance.is_partial) {
-            return known;
+        if let Some(provenance) = provenance {
+            let source = self.first_source_of(provenance);
+            if source.is_some() || !provenance.is_partial {
+                return source;
+            }
         }
-        references.find(|id| self.ids.contains(*id)).or_else(|| self.found_in(value).next())
+
+        // The provenance is missing or incomplete, so the template and then the text of the value decide.
+        if let Some(address) = references.find(|address| self.addresses.contains(*address)) {
+            return Some(address);
+        }
+        self.found_in(value).next()
     }
 
-    /// Returns the logical ids of those resources whose physical ids or attributes a value contains.
+    /// Returns the deleted resources whose physical id or attribute occurs in the text of a value.
     pub(crate) fn found_in<'r>(&'r self, value: &Value) -> impl Iterator<Item = &'r ResourceAddress> {
         let text = value.as_str().unwrap_or_default();
-        let found = self
-            .resources
-            .iter()
-            .filter(move |deleted| deleted.texts.iter().any(|name| contains_name(text, name)));
-        found.map(|deleted| &deleted.address)
+        self.resources.iter().filter(move |deleted| deleted.occurs_in(text)).map(|deleted| &deleted.address)
     }
 
-    /// Returns the fingerprints of the resources with these logical ids.
+    /// Returns the fingerprints of the deleted resources at these addresses.
     pub(crate) fn fingerprints<'r>(
         &'r self,
-        ids: &'r BTreeSet<ResourceAddress>,
+        addresses: &'r BTreeSet<ResourceAddress>,
     ) -> impl Iterator<Item = &'r String> {
         self.resources
             .iter()
-            .filter(|deleted| ids.contains(&deleted.address))
+            .filter(|deleted| addresses.contains(&deleted.address))
             .map(|deleted| &deleted.fingerprint)
     }
 }

@@ -1,9 +1,12 @@
-//! Checks before every delete and replacement that no live stack holds the resource (requirement E48).
+//! Finds the stacks that still use a resource which another stack, the *producer*, is about to delete or replace
+//! (requirement E48). Every delete and replacement is checked, and refused while such a stack exists.
 //!
-//! A stack holds a resource if its own resources may have a value that comes from it, or if it exports such a value. It does not
-//! matter through which stacks the value has come, whether the export has changed since, or where the resource has moved.
+//! A stack *holds* a resource if it has imported or exports a value that comes from the resource. For example, `Data`
+//! exports the ARN of a table, `Api` imports and exports it again, and `Web` imports it from `Api`. Both `Api` and
+//! `Web` hold the table, even if the export has changed since, or the table has moved to another stack.
 //!
-//! Where records do not say what a value comes from, its text is searched. A value that nobody remembers may name anything.
+//! The *provenance* of a value, which the state records store, lists the resources that the value comes from. Without
+//! it, the text of the value is searched. If no record has even the text, the value may refer to any resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +53,8 @@ pub enum How {
     Exports,
 }
 
-/// A value of an export that a consumer holds without knowing all that it names. The producer has to remember it.
+/// An imported value whose consumer does not know all the resources that it refers to. The producer has to keep such a
+/// value in its record after the export changes, so that later checks can search its text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UntracedValue {
     pub export: ExportName,
@@ -59,7 +63,7 @@ pub struct UntracedValue {
 }
 
 impl UntracedValue {
-    /// Whether this stands for a value of an export.
+    /// Whether this entry matches a value of an export.
     pub fn is(&self, export: &ExportName, value: &Value) -> bool {
         self.export == export && self.value.as_ref().is_none_or(|known| *known == digest(value))
     }
@@ -72,7 +76,7 @@ pub struct Dependents {
     pub untraced: BTreeSet<UntracedValue>,
 }
 
-/// Finds the stacks outside of the producer's tree that hold one of the resources which it removes.
+/// Finds the stacks that hold one of the `deleted` resources. The producer and its nested stacks are ignored.
 ///
 /// # Errors
 /// Returns `StrongReferenceScanIncomplete`, which names a record that cannot be read (requirement E21).
@@ -85,12 +89,12 @@ pub fn find<'r>(
     for (key, record) in records {
         let incomplete = |error: &Error| scan::incomplete(producer, key, error);
         let record = record.map_err(incomplete)?;
-        stacks.push(Stack { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
+        stacks.push(StackRecord { key, record, reads: record.reads.as_ref().map_err(incomplete)? });
     }
 
     let search = Search::new(producer, deleted, &stacks);
     let mut found = Dependents::default();
-    for stack in stacks.iter().filter(|stack| !search.is_own(stack)) {
+    for stack in stacks.iter().filter(|stack| !search.belongs_to_producer(stack)) {
         search.find_through_imports(stack, &mut found);
         found.dependents.extend(search.find_through_exports(stack));
     }
@@ -105,25 +109,26 @@ pub fn find<'r>(
     Ok(found)
 }
 
-/// A record, as far as a search needs it.
-struct Stack<'r> {
+/// The parts of a stack's state record that the search needs.
+struct StackRecord<'r> {
     key: &'r RecordKey,
     record: &'r RecordReferences,
     reads: &'r Reads,
 }
 
-impl Stack<'_> {
-    /// Returns the exports of a region that the stack imports, each with the stack from which it has read it, if that is known.
+impl StackRecord<'_> {
+    /// Returns the names that the stack imports in a region, each with the exporting stack. An import from
+    /// CloudFormation does not name that stack.
     fn imports<'s>(&'s self, region: &'s str) -> impl Iterator<Item = (&'s ExportName, Option<&'s str>)> {
-        let strong =
+        let from_cdkd =
             self.reads.imports.iter().filter(|import| import.source_region.eq_ignore_ascii_case(region));
-        let weak =
+        let from_cloudformation =
             self.reads.cfn_imports.iter().filter(|import| import.source_region.eq_ignore_ascii_case(region));
-        let strong = strong.map(|import| (import.export(), Some(import.source_stack.as_str())));
-        strong.chain(weak.map(|import| (import.export(), None)))
+        let from_cdkd = from_cdkd.map(|import| (import.export(), Some(import.source_stack.as_str())));
+        from_cdkd.chain(from_cloudformation.map(|import| (import.export(), None)))
     }
 
-    /// Returns the value that an export has now, or had until a run has withdrawn it.
+    /// Returns the current value of an export, even if a run has withdrawn the export in order to remove it.
     fn current(&self, export: &ExportName) -> Option<&Value> {
         self.record.exports.get(export).or_else(|| self.record.withdrawn.get(export))
     }
@@ -139,7 +144,7 @@ impl Stack<'_> {
     }
 }
 
-/// The address of a removed resource, and the stacks through which a value has it.
+/// The address of a deleted resource, and the stacks that have passed its value on.
 type HeldResource = (ResourceAddress, Vec<String>);
 
 /// One search for the stacks that hold what `producer` removes.
@@ -147,25 +152,26 @@ struct Search<'s> {
     producer: &'s RecordKey,
     deleted: &'s DeletedResources,
     /// The stacks of the region that have or had an export, by its name.
-    exporters: BTreeMap<&'s ExportName, Vec<&'s Stack<'s>>>,
-    /// The roots of the stacks whose exports may come from the resources. Of current values, only theirs are searched.
+    exporters: BTreeMap<&'s ExportName, Vec<&'s StackRecord<'s>>>,
+    /// The root stacks whose exports may pass on a value of the deleted resources. The text of a current export value
+    /// is searched only in these stacks.
     downstream: BTreeSet<RecordKey>,
 }
 
 impl<'s> Search<'s> {
-    fn new(producer: &'s RecordKey, deleted: &'s DeletedResources, stacks: &'s [Stack<'s>]) -> Self {
+    fn new(producer: &'s RecordKey, deleted: &'s DeletedResources, stacks: &'s [StackRecord<'s>]) -> Self {
         let mut search = Self { producer, deleted, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
 
-        let here = || stacks.iter().filter(|stack| stack.key.region == producer.region);
-        for stack in here() {
+        let stacks_in_region = || stacks.iter().filter(|stack| stack.key.region == producer.region);
+        for stack in stacks_in_region() {
             for name in stack.names().collect::<BTreeSet<_>>() {
                 search.exporters.entry(name).or_default().push(stack);
             }
         }
 
-        // The roots of the stacks that import from each root.
+        // For each root stack, the root stacks that import from it.
         let mut importers: BTreeMap<RecordKey, Vec<RecordKey>> = BTreeMap::new();
-        for stack in here() {
+        for stack in stacks_in_region() {
             for (export, source) in stack.imports(producer.region.as_str()) {
                 for (_, exporter) in search.sources(export, source) {
                     importers.entry(lock_of(exporter.key)).or_default().push(lock_of(stack.key));
@@ -181,9 +187,10 @@ impl<'s> Search<'s> {
             origins.push(RecordKey::new(name.clone(), producer.region.clone()));
         }
 
-        // A retired export may pass on an import that its record no longer lists, so its stack counts as downstream. That is ruled out
-        // if the producer itself imports from that stack.
-        for stack in here().filter(|stack| !stack.record.retired.is_empty()) {
+        // A retired export, which has left the template and stays for its consumers, may pass on an import that the
+        // record no longer lists. So its stack is treated as downstream, unless the producer itself imports from that
+        // stack.
+        for stack in stacks_in_region().filter(|stack| !stack.record.retired.is_empty()) {
             let root = lock_of(stack.key);
             if !downstream_of(vec![root.clone()]).contains(producer) {
                 origins.push(root);
@@ -195,38 +202,42 @@ impl<'s> Search<'s> {
     }
 
     /// Whether a record is that of the producer, or of a stack that is nested in it.
-    fn is_own(&self, stack: &Stack<'_>) -> bool {
+    fn belongs_to_producer(&self, stack: &StackRecord<'_>) -> bool {
         lock_of(stack.key) == *self.producer
     }
 
-    /// Returns the exports that an import stands for, with their stacks. `source` is the stack from which the consumer has read it. If
-    /// another tool has masked a name, it may be any.
-    fn sources(&self, export: &ExportName, source: Option<&str>) -> Vec<(&'s ExportName, &'s Stack<'s>)> {
-        let is_source = |stack: &Stack<'_>| {
+    /// Returns the exports that an import may refer to, each with its stack. `source` is the stack from which the
+    /// consumer has read the value. A name that another tool has masked matches any name.
+    fn sources(
+        &self,
+        export: &ExportName,
+        source: Option<&str>,
+    ) -> Vec<(&'s ExportName, &'s StackRecord<'s>)> {
+        let is_source = |stack: &StackRecord<'_>| {
             source.is_none_or(|source| source == stack.key.stack.as_str() || scan::is_redacted(source))
         };
-        let with_name = |(name, stacks): (&&'s ExportName, &Vec<&'s Stack<'s>>)| -> Vec<_> {
+        let with_name = |(name, stacks): (&&'s ExportName, &Vec<&'s StackRecord<'s>>)| -> Vec<_> {
             stacks.iter().map(|stack| (*name, *stack)).collect()
         };
 
         if scan::is_redacted(export) {
             return self.exporters.iter().flat_map(with_name).filter(|(_, stack)| is_source(stack)).collect();
         }
-        // The owner of a name counts even if the name has come to it from another stack. While a name changes stacks, both have it,
-        // and only the stack that the consumer has read it from counts.
+        // The current owner of the name matches even if it has taken the name over from `source`. But while the name is
+        // moving, both stacks have it, and only `source` matches.
         let named: Vec<_> = self.exporters.get_key_value(export).into_iter().flat_map(with_name).collect();
-        let is_with_source =
+        let source_still_exports =
             named.iter().any(|(_, stack)| is_source(stack) && stack.record.exports.contains_key(export));
         named
             .into_iter()
-            .filter(|(_, stack)| is_source(stack) || stack.record.says_exports && !is_with_source)
+            .filter(|(_, stack)| is_source(stack) || stack.record.says_exports && !source_still_exports)
             .collect()
     }
 
     /// Adds to `found` the removed resources that a stack holds through its imports.
-    fn find_through_imports(&self, stack: &Stack<'_>, found: &mut Dependents) {
+    fn find_through_imports(&self, stack: &StackRecord<'_>, found: &mut Dependents) {
         // If the record does not say which value was imported, it may be any that the export has had.
-        let any = [Provenance::unknown(None)];
+        let any_value = [Provenance::unknown(None)];
         for (imported, source) in stack.imports(self.producer.region.as_str()) {
             let sources = self.sources(imported, source);
             let dependent = |export: &ExportName, how, (resource, chain): HeldResource| DependentStack {
@@ -236,19 +247,18 @@ impl<'s> Search<'s> {
                 chain,
             };
 
-            for held in stack.reads.holds.get(imported).map_or(&any[..], Vec::as_slice) {
+            for held in stack.reads.holds.get(imported).map_or(&any_value[..], Vec::as_slice) {
                 // The consumer's own record may say from which resources the value comes.
-                let is_current = |(name, exporter): &(&ExportName, &Stack<'_>)| {
-                    exporter.current(name).map(digest) == held.value
-                };
-                let how = if sources.iter().any(is_current) { How::Imports } else { How::ImportedEarlier };
-                found
-                    .dependents
-                    .extend(self.deleted_in_provenance(held).map(|named| dependent(imported, how, named)));
+                let is_current =
+                    sources.iter().any(|(name, exporter)| exporter.current(name).map(digest) == held.value);
+                let how = if is_current { How::Imports } else { How::ImportedEarlier };
+                if let Some(resource) = self.deleted_in_provenance(held) {
+                    found.dependents.push(dependent(imported, how, resource));
+                }
 
                 // The record of the exporter may know more.
                 for &(export, exporter) in &sources {
-                    if held.is_partial && self.is_own(exporter) {
+                    if held.is_partial && self.belongs_to_producer(exporter) {
                         let export = export.to_owned();
                         let value = held.value.clone();
                         found.untraced.insert(UntracedValue { export, value });
@@ -263,10 +273,10 @@ impl<'s> Search<'s> {
         }
     }
 
-    /// Returns what a consumer holds according to the record of the exporter.
+    /// Looks up an imported value (`held`) in the exporter's record. Returns a deleted resource that it refers to.
     fn held_through(
         &self,
-        exporter: &Stack<'_>,
+        exporter: &StackRecord<'_>,
         export: &ExportName,
         held: &Provenance,
     ) -> Option<(How, HeldResource)> {
@@ -306,12 +316,12 @@ impl<'s> Search<'s> {
             return None;
         }
         // The value may name any of the removed resources. The refusal needs only one as an example.
-        let any = self.deleted.logical_ids().next()?;
-        Some((How::MayHold, (any.to_owned(), Vec::new())))
+        let example = self.deleted.logical_ids().next()?;
+        Some((How::MayHold, (example.to_owned(), Vec::new())))
     }
 
     /// Returns the removed resources that the current exports of a stack name.
-    fn find_through_exports(&self, stack: &Stack<'_>) -> Vec<DependentStack> {
+    fn find_through_exports(&self, stack: &StackRecord<'_>) -> Vec<DependentStack> {
         let mut dependents = Vec::new();
         if stack.key.region != self.producer.region || !stack.record.says_exports {
             return dependents;
@@ -327,7 +337,7 @@ impl<'s> Search<'s> {
         dependents
     }
 
-    fn is_downstream(&self, stack: &Stack<'_>) -> bool {
+    fn is_downstream(&self, stack: &StackRecord<'_>) -> bool {
         self.downstream.contains(&lock_of(stack.key))
     }
 
@@ -339,7 +349,7 @@ impl<'s> Search<'s> {
     /// Returns a removed resource that a value of an export names.
     fn deleted_in_value(
         &self,
-        exporter: &Stack<'_>,
+        exporter: &StackRecord<'_>,
         export: &ExportName,
         value: &Value,
     ) -> Option<HeldResource> {
@@ -351,23 +361,23 @@ impl<'s> Search<'s> {
             }
         }
 
-        // The record does not say all, so the text of the value is searched. An earlier value may have passed on an import that the
-        // exporter no longer has.
+        // The provenance is missing or incomplete, so the text of the value is searched. That is needed for downstream
+        // stacks, and for all earlier values, which may have passed on an import that the exporter no longer has.
         if !self.is_downstream(exporter) && !exporter.earlier(export).contains(value) {
             return None;
         }
         self.deleted.found_in(value).next().map(|address| (address.to_owned(), Vec::new()))
     }
 
-    /// Does the same as [`Self::deleted_in_value`] for the current value, of which the producer's plan may know more
-    /// than its record.
+    /// Like [`Self::deleted_in_value`], but for the current value of an export. The producer's plan may know more about
+    /// that value than its record does.
     fn deleted_in_current_value(
         &self,
-        exporter: &Stack<'_>,
+        exporter: &StackRecord<'_>,
         export: &ExportName,
         value: &Value,
     ) -> Option<HeldResource> {
-        if self.is_own(exporter)
+        if self.belongs_to_producer(exporter)
             && let Some(address) = self.deleted.exports.get(export)
         {
             return Some((address.clone(), Vec::new()));
@@ -388,7 +398,7 @@ impl DependentStack {
         stacks
     }
 
-    fn in_words(&self, producer: &RecordKey) -> String {
+    fn describe(&self, producer: &RecordKey) -> String {
         let Self { consumer: Consumer { key, export }, resource, .. } = self;
         let relation = match self.how {
             How::Imports => format!("imports `{export}`, which refers to"),
@@ -406,9 +416,9 @@ impl DependentStack {
 }
 
 impl Dependents {
-    /// Removes the dependent stacks for which `passes` is true, and returns them.
-    pub fn take(&mut self, passes: impl Fn(&DependentStack) -> bool) -> Vec<DependentStack> {
-        self.dependents.extract_if(.., |dependent| passes(dependent)).collect()
+    /// Removes the dependent stacks that match a predicate, and returns them.
+    pub fn take(&mut self, is_taken: impl Fn(&DependentStack) -> bool) -> Vec<DependentStack> {
+        self.dependents.extract_if(.., |dependent| is_taken(dependent)).collect()
     }
 
     /// Refuses to remove the resources if any stack holds one.
@@ -421,7 +431,7 @@ impl Dependents {
         }
 
         let list: Vec<String> =
-            self.dependents.iter().map(|dependent| dependent.in_words(producer)).collect();
+            self.dependents.iter().map(|dependent| dependent.describe(producer)).collect();
         let message = format!(
             "{producer} cannot delete or replace resources that other stacks still use: {}",
             abridged(&list, 50, "; ")

@@ -1,11 +1,15 @@
-//! Every way in which a stack depends on another one is an edge. Order, plans, following and expiry all go by these.
+//! The graph of dependencies between deployed stacks, built from their state records.
+//!
+//! An [`Edge`] leads from a *consumer* to a *producer*. It stands for an `Fn::ImportValue`, an `Fn::GetStackOutput` (a
+//! *read*) or a plain `addDependency`. cdkd uses the graph to order and plan the stacks of a run, to find the consumers
+//! that need new values, and to keep a stack from expiring while another stack needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::export_state::lock_of;
 use super::extract::RecordReferences;
 use super::imports::Reads;
-use super::readers::{Reader, for_moved_resources};
+use super::readers::for_moved_resources;
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 
@@ -44,6 +48,7 @@ impl Edge {
             .depends_on
             .iter()
             .map(|dependency| (EdgeKind::Order, &dependency.source_stack, &dependency.source_region));
+
         let consumer = lock_of(key);
         let mut edges = BTreeSet::new();
         for (kind, stack, region) in imports.chain(outputs).chain(others) {
@@ -58,7 +63,7 @@ impl Edge {
     }
 }
 
-/// Returns what those of the records read that can be read themselves.
+/// Returns what each stack reads from other stacks. Invalid records are skipped.
 pub fn readable<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = (&'r RecordKey, &'r Reads)> {
     records.iter().filter_map(|(key, record)| Some((*key, record.ok()?.reads.as_ref().ok()?)))
 }
@@ -80,14 +85,22 @@ impl FromIterator<Edge> for Edges {
 }
 
 impl Edges {
+    /// Builds the graph from the extracts of state records.
     pub fn on_record(records: &[Extract<'_>]) -> Self {
-        let edge = |reader: Reader<'_>| Edge {
-            kind: EdgeKind::Read,
-            consumer: lock_of(reader.key),
-            producer: reader.producer(),
-        };
-        let after_moves = for_moved_resources(records).into_iter().map(edge);
-        readable(records).flat_map(|(key, reads)| Edge::from_reads(key, reads)).chain(after_moves).collect()
+        let mut edges = Vec::new();
+        for (key, reads) in readable(records) {
+            edges.extend(Edge::from_reads(key, reads));
+        }
+
+        // If a resource has moved since its value was read, the reader also depends on the resource's new stack.
+        for reader in for_moved_resources(records) {
+            edges.push(Edge {
+                kind: EdgeKind::Read,
+                consumer: lock_of(reader.key),
+                producer: reader.producer(),
+            });
+        }
+        edges.into_iter().collect()
     }
 
     /// Returns the edges that lead to a stack.
@@ -107,7 +120,8 @@ impl Edges {
         found
     }
 
-    /// Returns an edge for each way between two of these stacks that leads only through others.
+    /// Returns the indirect dependencies among `stacks` that lead only through other stacks. If C depends on B and B on
+    /// A, the result for A and C is one edge from C to A.
     pub fn shortcuts(&self, stacks: &[RecordKey]) -> Vec<Edge> {
         let ends: BTreeSet<&RecordKey> = stacks.iter().collect();
         let mut found = Vec::new();
@@ -133,8 +147,9 @@ impl Edges {
         found
     }
 
-    /// Returns the edges over which a value of a stack may have come without the protection of imports: the reads on its way, and
-    /// the imports after a read.
+    /// Returns the edges along which a value of `origin` may have spread without protection. Only a chain of imports
+    /// keeps a resource from being deleted. So each `Fn::GetStackOutput` edge is unprotected, and so is each import
+    /// after it.
     pub fn unprotected(&self, origin: &RecordKey) -> BTreeSet<&Edge> {
         let mut to_visit = vec![(origin, false)];
         let mut visited = BTreeSet::new();

@@ -1,7 +1,10 @@
-//! Changes the exports on record, and checks what other stacks have on record. These are the steps of the
-//! [handshake](crate::protocol::handshake): producer and consumer each write their intent into their own
-//! record and then look at that of the other. S3 is strongly consistent, so one of the two always sees the
-//! other (`docs/contributing/decisions/references.md#record-the-intent-then-read`).
+//! Changes the exports in a stack's state record during a deploy or destroy.
+//!
+//! A run *claims* a name before it exports it, *withdraws* an export before it removes it, and *publishes* its outputs
+//! at the end. It writes the claim or withdrawal first, and only then reads the records of other stacks. A consumer
+//! does the same with its imports. S3 is strongly consistent, so at least one of two concurrent runs sees the other
+//! (`docs/contributing/decisions/references.md#record-the-intent-then-read`). The
+//! [handshake](crate::protocol::handshake) calls these functions in that order.
 
 #[cfg(test)]
 mod interleaving_tests;
@@ -22,7 +25,8 @@ use crate::name::{ExportName, RecordKey, StackName};
 use crate::state::Record;
 use crate::value::strictly_equal;
 
-/// Moves exports from what is published to `withdrawing`, before a scan for their consumers. Returns their names.
+/// Moves exports to the record's field `withdrawing`, so that no stack can begin to import them while the run scans for
+/// consumers. Returns the names that were moved.
 ///
 /// In a record below version 9, every output can be imported, so every output can be withdrawn.
 pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n ExportName>) -> Vec<ExportName> {
@@ -69,11 +73,11 @@ pub fn republish(record: &mut Record) -> Vec<ExportName> {
     republish_except(record, &[])
 }
 
-/// Publishes again what this run has withdrawn, after a scan refused it or after a rollback before any
-/// delete. Returns the names.
+/// Publishes the exports again that this run has withdrawn, and returns their names. This is for a run that was
+/// refused, or rolled back before any delete.
 ///
-/// `earlier` are the exports that the run already found withdrawn. An earlier run may have deleted what their
-/// values name, so they stay withdrawn until a deploy publishes them anew (requirement E26).
+/// `earlier` are the exports that an earlier run has withdrawn. That run may have deleted their resources, so they stay
+/// withdrawn until a deploy publishes new values (requirement E26).
 pub fn republish_except(record: &mut Record, earlier: &[ExportName]) -> Vec<ExportName> {
     let (still_withdrawn, returning): (Map<String, Value>, Map<String, Value>) =
         record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(ExportName::borrowed(name)));
@@ -97,9 +101,9 @@ pub fn republish_except(record: &mut Record, earlier: &[ExportName]) -> Vec<Expo
     names
 }
 
-/// Rolls back what a run has withdrawn and claimed, if it was refused before its first call. Exports and
-/// outputs that are the same as in `found` also get the order that they have there, so that the record is as
-/// the run found it (requirement E28).
+/// Undoes the withdrawals and claims of a run that was refused before its first call to AWS. `found` is the record at
+/// the start of the run. Unchanged exports and outputs also get their original order back (requirement E28). `earlier`
+/// is the same as for [`republish_except`].
 pub fn roll_back_intent(record: &mut Record, found: Option<&Record>, earlier: &[ExportName]) {
     republish_except(record, earlier);
     unclaim(record);
@@ -114,20 +118,20 @@ pub fn roll_back_intent(record: &mut Record, found: Option<&Record>, earlier: &[
     }
 }
 
-/// Remembers the values that a deploy is about to change or remove, if consumers hold them without knowing what they name
-/// (requirement E48).
+/// Keeps the export values that a deploy changes or removes in the field `superseded`, if they are `untraced`: a
+/// consumer has imported the value, and does not know which resources it refers to (requirement E48).
 pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
         let stays = published.outputs.get(&name).is_some_and(|new| strictly_equal(new, &value));
         if !stays && untraced.iter().any(|held| held.is(ExportName::borrowed(&name), &value)) {
-            remember(&mut superseded, ExportName::borrowed(&name), &value);
+            add_superseded(&mut superseded, ExportName::borrowed(&name), &value);
         }
     }
     record.set_superseded(superseded);
 }
 
-fn remember(superseded: &mut Map<String, Value>, name: &ExportName, value: &Value) {
+fn add_superseded(superseded: &mut Map<String, Value>, name: &ExportName, value: &Value) {
     let list = superseded.entry(name.to_owned()).or_insert_with(|| Value::Array(Vec::new()));
     if let Value::Array(list) = list
         && !list.contains(value)
@@ -136,7 +140,7 @@ fn remember(superseded: &mut Map<String, Value>, name: &ExportName, value: &Valu
     }
 }
 
-/// Forgets the earlier values of exports, except those that consumers hold without knowing what they name.
+/// Removes the earlier values of exports from the record, except those that are still `untraced`.
 pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
     let mut superseded = Map::new();
     let current = record.importable();
@@ -146,7 +150,7 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
         for value in values.as_array().into_iter().flatten() {
             let is_earlier = current.get(&name) != Some(value);
             if is_earlier && untraced.iter().any(|held| held.is(export, value)) {
-                remember(&mut superseded, export, value);
+                add_superseded(&mut superseded, export, value);
             }
         }
     }
@@ -155,13 +159,13 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
 
 /// Makes the outputs and exports of a deploy visible to other stacks, and clears what was claimed or withdrawn.
 ///
-/// `hold` are exports that are taken away only in the clean-up. They stay as they are until then, unless an
-/// output now has their key or an earlier run has withdrawn them. Those cannot be imported any more, and only
-/// their values are remembered.
+/// `held_exports` are removed only in the clean-up, after their consumers are deployed, and stay published until then.
+/// There are two exceptions: a new output has the same key, or an earlier run has withdrawn the export. Then only the
+/// old value is kept, in `superseded`.
 pub fn publish<'n>(
     record: &mut Record,
     published: &Published,
-    hold: impl IntoIterator<Item = &'n ExportName>,
+    held_exports: impl IntoIterator<Item = &'n ExportName>,
 ) {
     let before = record.importable();
     let withdrawn = record.withdrawing();
@@ -170,7 +174,7 @@ pub fn publish<'n>(
     let mut exports = published.export_names.clone();
     let mut superseded = record.superseded();
 
-    for name in hold {
+    for name in held_exports {
         if published.export_names.contains(name) {
             continue;
         }
@@ -179,14 +183,14 @@ pub fn publish<'n>(
                 outputs.insert(name.to_string(), value.clone());
                 exports.push(name.to_owned());
             }
-            (Some(value), _) | (None, Some(value)) => remember(&mut superseded, name, value),
+            (Some(value), _) | (None, Some(value)) => add_superseded(&mut superseded, name, value),
             (None, None) => {}
         }
     }
 
     // Another order of the same names is no change (requirement E6).
-    let set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
-    if set(&recorded) != set(&exports) {
+    let as_set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
+    if as_set(&recorded) != as_set(&exports) {
         record.set_export_names(&exports);
     }
 
@@ -218,7 +222,8 @@ pub(crate) fn unclaim(record: &mut Record) {
     record.set_claims(&[]);
 }
 
-/// Exports that stacks of this run give up, so that other stacks of the run may take the names (requirement E29).
+/// The exports that stacks of this run remove, each with its stack. Other stacks of the run may take these names
+/// (requirement E29).
 pub type DroppedExports = BTreeSet<(RecordKey, ExportName)>;
 
 /// Returns the stack whose lock covers a record. Nested stacks are covered by the lock of their root.

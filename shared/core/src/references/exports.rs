@@ -1,9 +1,9 @@
-//! Decides what the outputs of a template publish, and which published exports a deploy takes away.
+//! Decides which outputs and exports a template publishes, and how they differ from those in the state record.
 //!
-//! Unlike in CloudFormation, outputs and exports share one namespace: each output is stored under its own
-//! name and, if it is exported, also under its export name in the same map
-//! (`docs/contributing/decisions/references.md#outputs-and-exports-share-their-names`). [`listing`] alone decides which keys there are, so
-//! a plan shows exactly the entries that the deploy publishes (requirement E3).
+//! Unlike in CloudFormation, outputs and exports share one map. An output `Url` with the export name `ApiUrl` is stored
+//! under both keys (`docs/contributing/decisions/references.md#outputs-and-exports-share-their-names`). Both the plan
+//! and the deploy get the keys from [`listing`], so a plan shows exactly the entries that the deploy publishes
+//! (requirement E3). [`difference`] finds the exports that a deploy adds, changes or takes away from importing stacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub struct OutputEntries {
     pub entries: IndexMap<String, OutputEntry>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
-    /// The keys whose values are those of now, although a step may change them, each with how likely that is.
+    /// The keys that show their current value although the deploy may change it, each with how likely a change is.
     pub may_change: BTreeMap<String, ChangeLikelihood>,
 }
 
@@ -47,14 +47,14 @@ pub struct OutputEntry {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Published {
-    /// The values in stored form, by the names of the outputs and by their export names.
+    /// The values by output name and by export name. They are in stored form: a secret is a dynamic reference.
     pub outputs: Map<String, Value>,
     /// The keys that are exports.
     pub export_names: Vec<ExportName>,
     /// Notes about the secrets in the values, by key, if the values alone do not show them
     /// ([`crate::secrets::placeholders::SecretNotes`]).
     pub texts: Map<String, Value>,
-    /// Where the values of the exports come from.
+    /// The resources that the value of each export was computed from.
     pub origins: Provenances,
     pub warnings: Vec<String>,
 }
@@ -70,15 +70,16 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
         let entry = |export| OutputEntry { output: name.clone(), export, value: output.value.clone() };
-        listing
-            .entries
-            .insert(name.clone(), entry(output.export_name.as_ref() == Some(ExportName::borrowed(name))));
+        let is_exported_under_own_name = output.export_name.as_ref() == Some(ExportName::borrowed(name));
+        listing.entries.insert(name.clone(), entry(is_exported_under_own_name));
+
         if let Some(masked) = &output.masked_export_name {
             listing.warnings.push(format!(
                 "output `{name}` is not exported as `{masked}`: that name contains a secret, which would be stored \
                  in plain text; choose an export name without a secret"
             ));
         }
+
         let Some(export) = output.export_name.as_ref().filter(|export| *export != name) else { continue };
         if outputs.contains_key(export) {
             listing.warnings.push(format!(
@@ -115,7 +116,8 @@ pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
 }
 
 impl OutputEntries {
-    /// Returns the keys that have a value here, and none in a listing in which values that may change count as unknown.
+    /// Returns the keys whose value is known here, but not in `with_unknown`. That is a listing of the same outputs in
+    /// which every value that may change is treated as unknown.
     pub fn unknown_in<'r>(&'r self, with_unknown: &'r Self) -> impl Iterator<Item = &'r String> {
         let is_known = |listing: &Self, key: &str| {
             listing.entries.get(key).is_some_and(|entry| entry.value.stored().is_ok())
@@ -138,13 +140,14 @@ impl OutputEntries {
     /// record below version 9 only the outputs are compared, because others can import all of them.
     pub fn differs(&self, record: &Record) -> bool {
         let outputs = record.outputs();
+        let has_same_value =
+            |key: &String, entry: &OutputEntry| match (entry.value.stored(), outputs.get(key)) {
+                (Ok(new), Some(old)) => strictly_equal(&new, old),
+                _ => false,
+            };
         let has_same_values = self.entries.len() == outputs.len()
-            && self.entries.iter().all(|(key, entry)| {
-                let stored = entry.value.stored().ok();
-                outputs
-                    .get(key)
-                    .is_some_and(|known| stored.is_some_and(|stored| strictly_equal(&stored, known)))
-            });
+            && self.entries.iter().all(|(key, entry)| has_same_value(key, entry));
+
         let exported: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
         let names = self.export_names().cloned().collect();
         !has_same_values || (record.says_exports() && exported != names)
@@ -153,10 +156,13 @@ impl OutputEntries {
     /// Returns the logical ids to which the value of each key refers. `outputs` has the ids for each output
     /// ([`crate::template::Template::output_references`]).
     pub fn references(&self, outputs: &IndexMap<&str, BTreeSet<&LogicalId>>) -> References {
-        let owned = |ids: &BTreeSet<&LogicalId>| ids.iter().map(|id| ResourceAddress::from(*id)).collect();
-        let entries = self.entries.iter();
-        let entries = entries.filter_map(|(key, entry)| Some((key, outputs.get(entry.output.as_str())?)));
-        References(entries.map(|(key, ids)| (key.clone(), owned(ids))).collect())
+        let mut by_key = IndexMap::new();
+        for (key, entry) in &self.entries {
+            if let Some(ids) = outputs.get(entry.output.as_str()) {
+                by_key.insert(key.clone(), ids.iter().map(|id| ResourceAddress::from(*id)).collect());
+            }
+        }
+        References(by_key)
     }
 }
 
@@ -184,6 +190,7 @@ impl References {
         Self(self.0.into_iter().map(|(key, ids)| (key, inside(ids))).collect())
     }
 
+    /// Returns the resources that the value under a key refers to.
     pub(crate) fn named_by(&self, key: &str) -> impl Iterator<Item = &ResourceAddress> {
         self.0.get(key).into_iter().flatten()
     }
@@ -196,11 +203,12 @@ pub struct Difference {
     pub added: Vec<ExportName>,
     /// The names that stay exported, with another value or with one that is not known yet.
     pub changed: Vec<ExportName>,
-    /// The exports that go, or name a resource that goes. Nobody can begin to import them during the run.
+    /// The exports that are removed, or that refer to a resource which is replaced or deleted. No stack can begin to
+    /// import them during the run.
     pub withdrawn: Vec<Withdrawal>,
-    /// Outputs that stay but are not exported, although others could import them because the record is below
-    /// version 9. A scan looks for their consumers, which would lose the name. The outputs stay on record,
-    /// because the resources that they name stay and others can still read them (requirement L8).
+    /// Outputs that can no longer be imported after the deploy. A record below version 9 lets other stacks import every
+    /// output, and a newer record only the exports. cdkd scans for the importers of these outputs. The outputs
+    /// themselves stay, because their resources stay and `Fn::GetStackOutput` can still read them (requirement L8).
     pub demoted: Vec<Withdrawal>,
     /// The names whose values change, if `onExportChange` forbids to change what stacks outside of the run import.
     pub forbidden_changes: Vec<Withdrawal>,
@@ -228,7 +236,8 @@ impl Withdrawal {
 pub enum Why {
     /// The template does not export it any more. This includes an export name that is now skipped (requirement E23).
     NotExported,
-    /// Another stack of the same tree exports it now, or another of the run has it already. So consumers in the run keep the name.
+    /// The export moves between a stack and its nested stacks, or another stack of the run already has it. So consumers
+    /// in the run can still import the name.
     Moves,
     /// Its value names the resource with this logical id, which is replaced or deleted (requirement E24).
     Names(ResourceAddress),
@@ -247,12 +256,12 @@ impl Difference {
         self.claims.extend_from_slice(&other.claims);
     }
 
-    /// Returns what consumers lose, whether or not it leaves the record now. A scan looks for them.
+    /// Returns all exports whose importers cdkd has to scan for: the withdrawn, demoted and forbidden ones.
     pub fn lost(&self) -> Vec<Withdrawal> {
         self.withdrawn.iter().chain(&self.demoted).chain(&self.forbidden_changes).cloned().collect()
     }
 
-    /// Treats a changed value like one that consumers lose (requirement T20).
+    /// Marks every export whose value changes as a forbidden change, for `onExportChange: refuse` (requirement T20).
     pub fn refuse_changes(&mut self) {
         let replaced = self
             .withdrawn
@@ -276,29 +285,30 @@ impl Difference {
 
 /// Compares the exports on record with those that will be published.
 ///
-/// `references` has to contain those of the deployed template and of the new one. `doomed` is what the plan
+/// `references` has to contain those of the deployed template and of the new one. `deleted` is what the plan
 /// replaces or deletes.
 pub fn difference(
     before: &Record,
     now: &OutputEntries,
     references: &References,
-    doomed: &DeletedResources,
+    deleted: &DeletedResources,
 ) -> Difference {
     let exported = before.importable();
     let origins = before.origins();
 
-    // This lacks what a dead run was withdrawing. The name is claimed anew if the template still has it.
-    let mut owned: BTreeSet<ExportName> =
+    // A name that an interrupted run was withdrawing is not owned. It is claimed again if the template still has it.
+    let mut owned_names: BTreeSet<ExportName> =
         if before.says_exports() { before.exported_names().into_iter().collect() } else { BTreeSet::new() };
-    // Another stack may have taken the name of a held export, so that name is claimed anew too.
+    // A held export stays only until its consumers are deployed. Another stack may have taken its name, so that name is
+    // claimed again too.
     for held in before.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
-        owned.remove(held.as_str());
+        owned_names.remove(held.as_str());
     }
 
     let names: IndexSet<&ExportName> = now.export_names().collect();
     let mut difference = Difference::default();
     for name in &names {
-        if !owned.contains(*name) {
+        if !owned_names.contains(*name) {
             difference.claims.push((*name).to_owned());
         }
         if !exported.contains_key(*name) {
@@ -308,7 +318,7 @@ pub fn difference(
 
     for (name, value) in &exported {
         let name = ExportName::borrowed(name);
-        let resource = doomed.named(value, origins::find(origins, name, value), references.named_by(name));
+        let resource = deleted.named(value, origins::find(origins, name, value), references.named_by(name));
         let why = if !names.contains(&name) {
             let stays = !before.says_exports() && now.entries.contains_key(name) && resource.is_none();
             if stays {
@@ -321,13 +331,18 @@ pub fn difference(
         } else {
             let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
             let same = stored.is_some_and(|stored| strictly_equal(&stored, value));
+
             // An earlier run may have replaced the resource, and ended before it published the new value.
-            let replaced = references.named_by(name).find(|id| doomed.logical_ids().any(|old| old == *id));
-            let replaced = if origins::find(origins, name, value).is_none() { replaced } else { None };
-            let replaced = if same { None } else { replaced };
+            let replaced = if same || origins::find(origins, name, value).is_some() {
+                None
+            } else {
+                references.named_by(name).find(|id| deleted.logical_ids().any(|old| old == *id))
+            };
             let Some(id) = replaced else {
                 let is_likely_to_change = now.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
-                difference.changed.extend((!same || is_likely_to_change).then(|| name.clone()));
+                if !same || is_likely_to_change {
+                    difference.changed.push(name.clone());
+                }
                 continue;
             };
             Why::Names(id.clone())
@@ -648,8 +663,8 @@ mod tests {
             let before = exported(value, &queue);
             let (outputs, references) = evaluated(&before, template).unwrap();
             let what = format!("{value} {template} {:?}", step.operation);
-            let doomed = DeletedResources::from_deletes([&step], &before);
-            let found = difference(&before, &listing(&outputs), &references, &doomed);
+            let deleted = DeletedResources::from_deletes([&step], &before);
+            let found = difference(&before, &listing(&outputs), &references, &deleted);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
             let expected: Vec<_> = expected.map(|id| Why::Names(id.into())).into_iter().collect();
             assert_eq!(why, expected, "{what}");
@@ -671,8 +686,8 @@ mod tests {
             "B": {"Value": "https://sqs/old", "Export": {"Name": "Old"}},
         });
         let (outputs, references) = evaluated(&before, &template).unwrap();
-        let doomed = DeletedResources::from_deletes([&step(Operation::Delete, "Queue", &old)], &before);
-        let found = difference(&before, &listing(&outputs), &references, &doomed);
+        let deleted = DeletedResources::from_deletes([&step(Operation::Delete, "Queue", &old)], &before);
+        let found = difference(&before, &listing(&outputs), &references, &deleted);
         assert_eq!(found.withdrawn_names(), ["Old"]);
         let found = difference(&before, &listing(&outputs), &references, &DeletedResources::all(&before));
         assert_eq!(found.withdrawn_names(), ["New", "Old"]);
@@ -710,10 +725,10 @@ mod tests {
             evaluated(&before, &json!({"O": {"Value": "v", "Export": {"Name": "X"}}})).unwrap();
         let mut topic = before.clone();
         topic.put_resource(&"Topic".into(), ResourceState::new("AWS::SNS::Topic", "arn:t"));
-        let doomed = DeletedResources::all(&topic);
-        let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &doomed);
+        let deleted = DeletedResources::all(&topic);
+        let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &deleted);
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::Names("Topic".into()) }]);
-        assert!(difference(&before, &listing(&outputs), &next, &doomed).is_empty());
+        assert!(difference(&before, &listing(&outputs), &next, &deleted).is_empty());
     }
 
     #[test]

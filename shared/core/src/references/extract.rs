@@ -1,8 +1,9 @@
-//! Extracts the references from records. `references.json` keeps these extracts ([`RecordReferences`]) for a
-//! region, each with the `ETag` of its record.
+//! Reduces a state record to its exports and imports, and caches these *extracts* in `references.json`.
 //!
-//! A listing of the state bucket returns the current `ETag` of every record. So a scan reads only the records
-//! that have changed since they were extracted. Extracts from another version of the `EXTRACTOR` are not used.
+//! A scan for the consumers of an export has to look at every stack, and reading all records would be slow. So each
+//! region has a `references.json` with one extract ([`RecordReferences`]) for each record, and the `ETag` of that
+//! record. A listing of the state bucket returns the current `ETag`s, so a scan reads only the records that have
+//! changed.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +19,8 @@ use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
 use crate::timestamp::Timestamp;
 
-/// The version of [`RecordReferences::from_record`]. Increase it whenever an earlier extract of a record would let a run take
-/// away more than a new one.
+/// The version of [`RecordReferences::from_record`]. Cached extracts of another version are ignored. Increase it
+/// whenever an old extract could let a run remove something that a new extract would protect.
 pub(crate) const EXTRACTOR: u64 = 1;
 
 /// Returns the key of the extracts in the state bucket: `{prefix}/_index/{region}/references.json`.
@@ -46,7 +47,8 @@ pub struct RecordReferences {
     pub reads: Result<Reads>,
     /// The exports that other stacks can import now, with their values in stored form.
     pub exports: ExportValues,
-    /// Those of the exports that only stay for their consumers. Another stack that exports such a name comes first.
+    /// The exports that stay only until their consumers are deployed. Another stack that exports such a name takes
+    /// precedence.
     pub held: Vec<ExportName>,
     /// The record's notes about the secrets in these values, by the name of the export.
     pub texts: ExportValues,
@@ -60,18 +62,18 @@ pub struct RecordReferences {
     pub withdrawn: ExportValues,
     /// The lists of the values of `superseded`.
     pub earlier: ExportValues,
-    /// Where the values come from.
+    /// The resources that each exported value was computed from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub origins: Provenances,
     /// The other names that the stack owns: exports without an output.
     pub others: Vec<ExportName>,
-    /// The [`digest`] of the value that the stack was deployed with, by imported export, as far as it is known.
+    /// For each import, the [`digest`] of the value that the stack was deployed with, if that is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub built_on: BTreeMap<ExportName, String>,
-    /// Those of the exports that are retired.
+    /// The retired exports, which have left the template and stay for the stacks that already import them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
-    /// The outputs of other stacks that have named its resources before these moved here.
+    /// For resources that have moved into this stack, the outputs of their former stacks that referred to them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_outputs: ReadValues,
     /// Whether CloudFormation may have a proxy stack of the same name.
@@ -108,22 +110,25 @@ impl RecordReferences {
         let mut texts = by_export(record.output_texts());
         texts.retain(|name, _| exports.contains_key(name));
 
-        let known = |name: &ExportName| {
+        let is_listed_elsewhere = |name: &ExportName| {
             record.says_exports() && exports.contains_key(name)
                 || withdrawing.contains(name)
                 || claims.contains(name)
         };
+        let others = record.reserved_names().into_iter().filter(|name| !is_listed_elsewhere(name)).collect();
+
         let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
         let as_text = |(name, digest): (String, Value)| Some((name.into(), digest.as_str()?.to_owned()));
-        let others = record.reserved_names().into_iter().filter(|name| !known(name)).collect();
 
         let mut former_outputs = ReadValues::new();
-        let states = record
-            .resource_states()
-            .chain(record.pending_resources())
-            .filter(|(_, state)| state.destination().is_none());
-        for (id, digests) in states.flat_map(|(_, state)| state.former_outputs()) {
-            former_outputs.entry(id).or_default().extend(digests);
+        for (_, state) in record.resource_states().chain(record.pending_resources()) {
+            // A resource with a destination has moved on to another stack.
+            if state.destination().is_some() {
+                continue;
+            }
+            for (id, digests) in state.former_outputs() {
+                former_outputs.entry(id).or_default().extend(digests);
+            }
         }
 
         Self {
@@ -202,7 +207,7 @@ impl References {
         let stacks = self.entries.iter().map(|(name, (etag, extract))| {
             (name.as_str().into(), CachedReferences { etag: etag.into(), says: Cow::Borrowed(extract) })
         });
-        written(region, now, stacks.collect())
+        serialize_document(region, now, stacks.collect())
     }
 
     /// Removes the extract of a stack and returns it, if it was taken from the record with this `ETag`.
@@ -217,11 +222,11 @@ impl References {
             return self.remove(&key.stack);
         }
         let known = self.entries.get(&key.stack);
-        let new = known.is_none_or(|(known, says)| known != etag || says != extract);
-        if new {
+        let has_changed = known.is_none_or(|(known, says)| known != etag || says != extract);
+        if has_changed {
             self.entries.insert(key.stack.clone(), (etag.to_owned(), extract.clone()));
         }
-        new
+        has_changed
     }
 
     /// Returns the stacks that export a name which is not among the `indexed` ones.
@@ -319,10 +324,14 @@ pub fn document<'e>(
     let stacks = entries.map(|(key, etag, extract)| {
         (key.stack.as_str().into(), CachedReferences { etag: etag.into(), says: Cow::Borrowed(extract) })
     });
-    written(region, now, stacks.collect())
+    serialize_document(region, now, stacks.collect())
 }
 
-fn written(region: &Region, now: Timestamp, stacks: BTreeMap<Cow<'_, str>, CachedReferences<'_>>) -> Vec<u8> {
+fn serialize_document(
+    region: &Region,
+    now: Timestamp,
+    stacks: BTreeMap<Cow<'_, str>, CachedReferences<'_>>,
+) -> Vec<u8> {
     let document =
         Document { extractor: EXTRACTOR, region: region.as_str().into(), last_modified: now, stacks };
     serde_json::to_vec(&document).unwrap_or_default()

@@ -1,6 +1,9 @@
-//! Keeps on a consumer's record which imported values its resources may have, and so which resources it holds (requirement E48).
+//! Maintains the field `holds` of a state record: the imported values that the stack's resources may still have, each
+//! with the resources that it comes from. The exporting stack must not delete those resources (requirement E48).
 //!
-//! A value enters before its first use, and leaves when no resource is left that was given it.
+//! An import can have several values. If a deploy fails halfway, one function may have the ARN of the new table, and
+//! another one the ARN of the old table. So [`imports`](super::imports) adds a value before its first use, and removes
+//! it only when none of its *users*, the resources that were given the value, is left.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,7 @@ use crate::state::{CURRENT_VERSION, CfnImport, Import, Provenance, Provenances, 
 
 /// Returns the values that a stack may hold. An import without an entry may have any value that its export has had.
 pub fn on_record(record: &Record) -> Provenances {
-    // Other tools change what the stack imports, and keep these fields.
+    // Another tool has written a newer record. It may have changed the imports without updating these fields.
     if record.version() > CURRENT_VERSION {
         return Provenances::new();
     }
@@ -30,7 +33,7 @@ pub fn on_record(record: &Record) -> Provenances {
 }
 
 /// Returns the names of the exports that a record lists as imports.
-fn imported(record: &Record) -> BTreeSet<ExportName> {
+fn imported_names(record: &Record) -> BTreeSet<ExportName> {
     let mut names = BTreeSet::new();
     for import in record.reads::<Import>().unwrap_or_default() {
         names.insert(import.export_name.into());
@@ -41,10 +44,11 @@ fn imported(record: &Record) -> BTreeSet<ExportName> {
     names
 }
 
-/// Returns what a stack holds with the values of a deploy, before its imports are on record.
+/// Combines the values in the record with those that this deploy imports (`now`). Call it before the new imports are
+/// added to the record.
 ///
-/// Until the deploy is applied, there are no `leftovers`, and all earlier values stay. Afterwards, they stay only for the resources
-/// with these ids.
+/// `leftovers` is `None` until the deploy is applied, and then all earlier values are kept. Afterwards it lists the
+/// resources that may still have an earlier value, and only their values are kept.
 pub(super) fn with(
     record: &Record,
     now: &Reads,
@@ -54,13 +58,13 @@ pub(super) fn with(
     let mut before = on_record(record);
     let mut after = now.holds.clone();
 
-    // An import whose value is not known yet may get any.
+    // An import whose value is not known yet may get any value.
     let imports = now.imports.iter().map(Import::export);
     for name in imports.chain(now.cfn_imports.iter().map(CfnImport::export)) {
         after.entry(name.to_string()).or_insert_with(|| vec![Provenance::unknown(None)]);
     }
 
-    for name in imported(record) {
+    for name in imported_names(record) {
         let earlier = before.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
         let values = after.entry(name.into()).or_default();
 
@@ -96,13 +100,15 @@ pub(super) fn with(
     after
 }
 
-/// Stores what a stack holds, after its imports are on record.
+/// Stores the held values. Call it after the imports are added to the record.
 pub(super) fn set(record: &mut Record, mut holds: Provenances) {
-    let imported = imported(record);
+    let imported_names = imported_names(record);
     // A missing entry already means "any value", so an entry that says only that is not stored.
-    holds.retain(|name, values| imported.contains(name.as_str()) && *values != [Provenance::unknown(None)]);
+    holds.retain(|name, values| {
+        imported_names.contains(name.as_str()) && *values != [Provenance::unknown(None)]
+    });
 
-    // `builtOn` stands in for missing entries, so it must not bring back a value that has left.
+    // [`on_record`] falls back on the older field `builtOn`, so a removed value has to be removed there too.
     if let Some(mut deploy) = record.deploy() {
         let count = deploy.built_on.len();
         deploy.built_on.retain(|name, digest| {

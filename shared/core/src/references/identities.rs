@@ -1,7 +1,10 @@
-//! Finds the resources that a text names, by their physical ids and attributes.
+//! Decides by which texts a deleted resource can be recognized in a value, such as its physical id or its ARN.
+//! [`deleted`](super::deleted) searches exported values for these texts if a record does not say where a value comes
+//! from.
 //!
-//! Many resources repeat the id of their parent: a bucket policy has the name of its bucket as its physical id, and a deployment
-//! has the id of its API as an attribute. Such a text names the parent, and stays valid when the child goes.
+//! The difficulty is that many resources repeat the id of their parent. A bucket policy has the name of its bucket as
+//! its physical id, and a deployment has the id of its API as an attribute. Such a text identifies the parent, and
+//! stays valid when the child is deleted.
 
 use serde_json::Value;
 
@@ -19,55 +22,71 @@ pub(super) struct KeptResources(Vec<(ResourceAddress, String)>);
 impl KeptResources {
     pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
         let mut ids = Vec::new();
-        // A handler may respond with the id of any resource.
+        // Custom resources are skipped, because a handler may respond with the id of any other resource.
         for (id, state) in record
             .resource_states()
             .filter(|(id, state)| !is_removed(id) && !schema::is_custom(state.type_name()))
         {
             let arn = state.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
-            let own = [state.id().as_str()].into_iter().chain(arn).filter(|text| !is_given_to(state, text));
-            ids.extend(own.map(|text| (id.to_owned(), text.to_owned())));
+            for text in [state.id().as_str()].into_iter().chain(arn) {
+                if !is_borrowed_text(state, text) {
+                    ids.push((id.to_owned(), text.to_owned()));
+                }
+            }
         }
         Self(ids)
     }
 
-    /// Returns the texts that identify a removed resource and no other: its physical id, the ids of its parts, and those
-    /// attributes that are neither plain numbers nor words that many resources share (`ACTIVE`, `PAY_PER_REQUEST`).
+    /// Returns the texts that identify a deleted resource and no other: its physical id, the ids of its parts, and its
+    /// distinctive attributes.
     pub fn identities(&self, state: &ResourceState) -> Vec<String> {
-        let owners = |text: &str| -> Vec<&ResourceAddress> {
-            self.0.iter().filter(|(_, known)| known == text).map(|(id, _)| id).collect()
-        };
-        let mut found = vec![state.id().to_string()];
-        found.extend(state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier.into()));
-        if holds_data(state.type_name())
-            || schema::lookup(state.type_name()).is_some_and(|schema| schema.name.is_some())
-        {
-            // Such a resource has a name of its own, even if another one is called the same.
-            found.retain(|text| text == state.id() || !is_given_to(state, text));
+        let mut texts = vec![state.id().to_string()];
+        texts.extend(state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier.into()));
+
+        let has_own_name = holds_data(state.type_name())
+            || schema::lookup(state.type_name()).is_some_and(|schema| schema.name.is_some());
+        if has_own_name {
+            // The physical id identifies such a resource, even if another resource has the same name.
+            texts.retain(|text| text == state.id() || !is_borrowed_text(state, text));
         } else {
-            let is_of_parent = |text: &str| state.depends_on().any(|id| owners(text).contains(&id));
-            found.retain(|text| !is_given_to(state, text) && !is_of_parent(text));
+            texts.retain(|text| !is_borrowed_text(state, text) && !self.identifies_dependency(state, text));
         }
-        // The outputs of a nested stack name what is in it, or what it was given.
+
+        // The attributes of a nested stack are its outputs, which identify other resources.
         if state.type_name() == NESTED {
-            return found;
+            return texts;
         }
-        let is_distinctive = |text: &&str| {
-            text.len() >= 8
-                && text.chars().any(|c| c.is_ascii_alphabetic())
-                && text.chars().any(|c| !c.is_ascii_alphabetic() && c != '_')
-        };
+
         let attributes = state.attributes();
-        let texts = attributes.values().filter_map(Value::as_str).filter(is_distinctive);
-        found.extend(
-            texts.filter(|text| !is_given_to(state, text) && owners(text).is_empty()).map(str::to_owned),
-        );
-        found
+        for text in attributes.values().filter_map(Value::as_str) {
+            if is_distinctive(text) && !is_borrowed_text(state, text) && self.identified_by(text).is_empty() {
+                texts.push(text.to_owned());
+            }
+        }
+        texts
+    }
+
+    /// Returns the kept resources that have this text as their physical id or ARN.
+    fn identified_by(&self, text: &str) -> Vec<&ResourceAddress> {
+        self.0.iter().filter(|(_, kept_text)| kept_text == text).map(|(address, _)| address).collect()
+    }
+
+    /// Whether a text identifies a kept resource that `state` depends on.
+    fn identifies_dependency(&self, state: &ResourceState, text: &str) -> bool {
+        state.depends_on().any(|address| self.identified_by(text).contains(&address))
     }
 }
 
-/// Whether a resource has a text from a property that refers to something else, and not from one that names the resource itself.
-fn is_given_to(state: &ResourceState, text: &str) -> bool {
+/// Whether an attribute can identify a resource. Plain numbers and common words (`ACTIVE`, `PAY_PER_REQUEST`) cannot.
+fn is_distinctive(text: &str) -> bool {
+    text.len() >= 8
+        && text.chars().any(|c| c.is_ascii_alphabetic())
+        && text.chars().any(|c| !c.is_ascii_alphabetic() && c != '_')
+}
+
+/// Whether a text occurs in the properties of a resource, but not in a property with the resource's own name. The
+/// `Bucket` of a bucket policy is such a text.
+fn is_borrowed_text(state: &ResourceState, text: &str) -> bool {
     let properties = state.properties().as_object().into_iter().flatten();
     let mut with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
     with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(state.type_name(), property))
@@ -81,7 +100,8 @@ fn has_text(value: &Value, text: &str) -> bool {
     }
 }
 
-/// Whether a property is called after the type that has it, as `Name`, `StageName` of a stage and `Domain` of a user pool domain are.
+/// Whether a property holds the resource's own name, judging by the name of the property. Examples are `Name`, the
+/// `StageName` of a stage, and the `Domain` of a user pool domain.
 fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     let endings = ["Name", "Identifier", "Id", "Input"];
     type_name.ends_with(endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property))
@@ -89,12 +109,12 @@ fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
 
 /// Whether `text` contains `name`, but not as a part of a longer name: `jobs` is not in `jobs-dead`.
 pub(crate) fn contains_name(text: &str, name: &str) -> bool {
-    let inside = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
+    let is_name_character = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
     !name.is_empty()
         && text.match_indices(name).any(|(start, _)| {
             let before = text.get(..start).and_then(|head| head.chars().next_back());
             let after = text.get(start + name.len()..).and_then(|tail| tail.chars().next());
-            !before.is_some_and(inside) && !after.is_some_and(inside)
+            !before.is_some_and(is_name_character) && !after.is_some_and(is_name_character)
         })
 }
 

@@ -1,4 +1,8 @@
-//! The values that a stack reads from other stacks, as they were found.
+//! Holds the values that a stack gets from other stacks through `Fn::ImportValue` and `Fn::GetStackOutput`.
+//!
+//! cdkd looks all of them up before it evaluates a template, and the evaluator then asks [`Imported`] for each value. A
+//! value comes from the state record of the exporting stack (the *producer*), or from a stack that CloudFormation
+//! manages (a *foreign* stack). It is still unknown if the same run has yet to deploy the producer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,11 +38,11 @@ pub struct Imported {
     /// Exports that are known only after the deploy of another stack of this run (requirement E37).
     pub later_exports: BTreeMap<ExportName, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
-    /// The exports and outputs, with their producers, that have a value now and may have another after the producer's deploy.
+    /// The exports and outputs, by producer and name, whose current value may change when the producer is deployed.
     pub may_change: BTreeMap<(RecordKey, String), ChangeLikelihood>,
-    /// Those of the exports that only stacks may import which do so already.
+    /// The retired exports: they have left the producer's template, and only their existing importers may use them.
     pub retired: BTreeSet<ExportName>,
-    /// The stacks whose outputs were read, and that expire.
+    /// The producers of outputs that have an expiry time, after which cdkd destroys them.
     pub expiring: BTreeSet<RecordKey>,
 }
 
@@ -57,7 +61,7 @@ impl Imports for Imported {
         match self.exports.get(export) {
             Some(found) => found.node(export),
             None => match self.later_exports.get(export) {
-                Some(producer) => Ok(after(producer, export)),
+                Some(producer) => Ok(value_after_deploy_of(producer, export)),
                 None => Err(Error::new(
                     Code::InternalError,
                     format!("cdkd did not look up the export `{export}` before it needed the value"),
@@ -73,7 +77,7 @@ impl Imports for Imported {
         match self.outputs.get(read) {
             Some(found) => found.node(&read.output),
             None => match self.later_outputs.get(read) {
-                Some(producer) => Ok(after(producer, &read.output)),
+                Some(producer) => Ok(value_after_deploy_of(producer, &read.output)),
                 None => Err(Error::new(
                     Code::InternalError,
                     format!("cdkd did not look up the {read} before it needed the value"),
@@ -93,7 +97,7 @@ impl Imports for Imported {
 
 /// Returns a value that is known only after the deploy of `producer`. It is certain to be text, because
 /// outputs are strings (requirements T10, E17).
-fn after(producer: &RecordKey, name: &str) -> Node {
+fn value_after_deploy_of(producer: &RecordKey, name: &str) -> Node {
     let mut text = Text::default();
     text.push(Piece::Unknown(Reason::Other(later_value(producer, name))));
     Node::Text(text)
@@ -126,7 +130,8 @@ impl Imported {
             });
             source.exports.push((name.clone(), found.value.clone()));
         }
-        // The schedule destroys no stack that has a reader, so it has to see this one or be seen by it (requirement G14).
+        // cdkd does not destroy an expired stack that has a reader. So a reader checks an expiring producer again after
+        // it has recorded the read, and one of the two always sees the other (requirement G14).
         for key in &self.expiring {
             sources.entry(key).or_insert_with(|| ImportSource {
                 key: key.clone(),
@@ -137,17 +142,22 @@ impl Imported {
         sources.into_values().collect()
     }
 
-    /// Returns what the record of one stack of a tree has to list. `read` is what its template reads. Outputs
-    /// of another account than `account` are not recorded (requirement G7).
+    /// Returns the entries for the state record of one stack or nested stack. `read` is what its template reads.
+    /// Outputs of accounts other than `account` are not recorded (requirement G7).
     pub fn reads_to_record(&self, read: &template::Reads, account: &str) -> Reads {
+        let mut holds = BTreeMap::new();
+        for (name, locations) in &read.exports {
+            if let Some(provenance) = self.provenance(name) {
+                holds.insert(name.to_string(), vec![Provenance { users: users(locations), ..provenance }]);
+            }
+        }
+
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
-        let held = |(name, locations): (&ExportName, &Vec<TemplateLocation>)| {
-            Some((name.to_string(), vec![Provenance { users: users(locations), ..self.provenance(name)? }]))
-        };
+
         let entry = |output: &OutputRead| {
-            let counts = read.outputs.contains_key(output) && output.other_account(account).is_none();
-            counts.then(|| crate::state::OutputRead {
+            let is_recorded = read.outputs.contains_key(output) && output.other_account(account).is_none();
+            is_recorded.then(|| crate::state::OutputRead {
                 source_stack: output.source.stack.to_string(),
                 source_region: output.source.region.to_string(),
                 output_name: output.output.clone(),
@@ -161,23 +171,23 @@ impl Imported {
             .filter_map(|(output, value)| Some((entry(output)?, value)))
             .collect();
         Reads {
-            holds: read.exports.iter().filter_map(held).collect(),
+            holds,
             imports: exports.map(|(name, found)| found.import(name)).collect(),
             read_values: outputs.iter().map(|(read, value)| (read.id(), [value.clone()].into())).collect(),
             output_reads: outputs.into_keys().collect(),
             cfn_output_reads: self.foreign_outputs.keys().filter_map(entry).map(CfnOutputRead).collect(),
             depends_on: BTreeSet::new(),
             cfn_imports: foreign
-                .map(|(name, one)| CfnImport {
+                .map(|(name, foreign)| CfnImport {
                     export_name: name.to_string(),
-                    source_region: one.region.to_string(),
+                    source_region: foreign.region.to_string(),
                 })
                 .collect(),
         }
     }
 
-    /// Returns those of the stacks from which nothing was read. The record of the root lists them, because nothing else says that
-    /// it depends on them.
+    /// Returns the `dependencies` from which this stack reads no value. The record of the root stack lists them
+    /// separately, because no import or read shows them.
     pub fn unread(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
         let found = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
         let later = self.later_exports.values().chain(self.later_outputs.values());
@@ -191,9 +201,13 @@ impl Imported {
 
     /// Returns where the value of an import comes from.
     pub fn provenance(&self, export: &ExportName) -> Option<Provenance> {
-        let foreign = |foreign: &Foreign| Provenance::unknown(Some(digest(&foreign.value.as_str().into())));
-        let own = self.exports.get(export).map(FoundValue::passed_on);
-        own.or_else(|| self.foreign_exports.get(export).map(foreign))
+        if let Some(found) = self.exports.get(export) {
+            return Some(found.passed_on());
+        }
+
+        // CloudFormation does not say which resources a value comes from.
+        let foreign = self.foreign_exports.get(export)?;
+        Some(Provenance::unknown(Some(digest(&foreign.value.as_str().into()))))
     }
 
     /// Returns the digests of the imported values, for the exports that the record lists as imports.
@@ -207,14 +221,17 @@ impl Imported {
     }
 }
 
-/// Returns the logical ids of the resources at these places. They are not known if an output of a nested stack passes the value on.
+/// Returns the logical ids of the resources that use a value at these locations of the templates. Returns `None` if an
+/// output of a nested stack passes the value on, because any resource may then have it.
 fn users(locations: &[TemplateLocation]) -> Option<BTreeSet<String>> {
     let is_passed_on = |location: &TemplateLocation| {
         location.logical_id.is_none()
             && location.stack.as_ref().is_some_and(|stack| split_parent(stack).is_some())
     };
-    (!locations.iter().any(is_passed_on))
-        .then(|| locations.iter().filter_map(|location| location.logical_id.clone()).collect())
+    if locations.iter().any(is_passed_on) {
+        return None;
+    }
+    Some(locations.iter().filter_map(|location| location.logical_id.clone()).collect())
 }
 
 /// The serialized form: `{exports, outputs, cloudFormation?}`. Values are in stored form.
@@ -302,10 +319,8 @@ impl From<Imported> for Document {
             role: read.role,
             found: found.into(),
         });
-        let foreign_exports = imported.foreign_exports.into_iter().map(|(name, one)| ForeignEntry::Export {
-            export: name,
-            region: one.region,
-            value: one.value,
+        let foreign_exports = imported.foreign_exports.into_iter().map(|(name, foreign)| {
+            ForeignEntry::Export { export: name, region: foreign.region, value: foreign.value }
         });
         let foreign_outputs = imported.foreign_outputs.into_iter().map(|(read, value)| {
             let RecordKey { stack, region } = read.source;

@@ -1,4 +1,6 @@
-//! Decides what a record lists under `imports`, `outputReads`, `cfnImports`, `cfnOutputReads` and `dependsOn`. No other code does.
+//! Maintains the lists in a state record that say what the stack uses from other stacks: `imports`, `outputReads`,
+//! `cfnImports`, `cfnOutputReads` and `dependsOn`. A run calls [`record_imports`] when it saves the record, and no
+//! other code decides these lists. A *producer* reads them to find its *consumers* before it removes an export.
 //!
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (requirement E5).
@@ -23,7 +25,7 @@ use crate::state::{
 pub struct Reads {
     pub imports: BTreeSet<Import>,
     pub output_reads: BTreeSet<OutputRead>,
-    /// Those of them whose values have come from CloudFormation.
+    /// The entries of `output_reads` whose values came from a stack that CloudFormation manages.
     pub cfn_output_reads: BTreeSet<CfnOutputRead>,
     pub cfn_imports: BTreeSet<CfnImport>,
     /// The imported values, as far as they are known.
@@ -72,14 +74,14 @@ pub enum Save<'a> {
     /// Any save except those below: before provisioning, between the invocations of `provision`, or after a
     /// failure.
     Midway,
-    /// A save after all resources of the template have their values. `leftovers` are the ids of the resources through which others
-    /// may still have earlier ones.
+    /// A save after all resources of the template have their new values. `leftovers` are the addresses through which a
+    /// resource may still have an earlier value.
     Applied { leftovers: &'a BTreeSet<ResourceAddress> },
     /// The last save of a successful run. `wanted` are the logical ids of its template. If the record has any
     /// other resource, or one that still has to be deleted, resources of an earlier template are left.
     Success { wanted: &'a BTreeSet<ResourceAddress> },
-    /// The last save of a successful run that leaves outdated snapshots, and nothing else of earlier templates. `users` are the ids
-    /// of the resources through which these have got their values.
+    /// The last save of a successful run that leaves only outdated *snapshots* behind: resources that capture others,
+    /// such as Lambda versions. `users` are the resources whose imported values these snapshots have captured.
     Captured { users: &'a BTreeSet<ResourceAddress> },
     /// The save after a rollback that has left nothing of the run. `now` is what the record has listed before the run.
     RolledBack,
@@ -88,7 +90,14 @@ pub enum Save<'a> {
     AsFound { found: Option<&'a Record> },
 }
 
-/// What happens to the record.
+/// What happens to the entries of a list that this run does not read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldEntries {
+    Keep,
+    Remove,
+}
+
+/// What the caller has to do with the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordAction {
     /// The record is saved.
@@ -112,24 +121,26 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         }
         Save::AsFound { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
-        Save::AsFound { found: None } | Save::Midway => update_lists(record, now, None, false),
+        Save::AsFound { found: None } | Save::Midway => update_lists(record, now, None, OldEntries::Keep),
         Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
-            merge(record, &now.imports, true);
-            merge_output_reads(record, now, true);
-            merge(record, &now.cfn_imports, true);
-            merge(record, &now.depends_on, true);
+            merge_lists(record, now, OldEntries::Remove);
             holds::set(record, now.holds.clone());
             read_values::set(record, now.read_values.clone());
         }
-        Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), false),
+        Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), OldEntries::Keep),
         Save::Success { wanted } => {
             let nothing_left = record.pending_resources().all(|(_, state)| state.is_custom_leftover())
                 && record
                     .resource_states()
                     .all(|(id, state)| wanted.contains(id) || state.is_custom_leftover())
                 && !passes_on_through_retired_export(record);
-            update_lists(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
+
+            if nothing_left {
+                update_lists(record, now, Some(&BTreeSet::new()), OldEntries::Remove);
+            } else {
+                update_lists(record, now, None, OldEntries::Keep);
+            }
         }
         Save::Captured { users } => keep_captured(record, now, users),
     }
@@ -147,23 +158,20 @@ fn passes_on_through_retired_export(record: &Record) -> bool {
     values.any(|value| value.resources.values().any(|stacks| !stacks.is_empty()))
 }
 
-/// Puts on record what the stack reads `now`. With `replace`, earlier entries go, and otherwise they stay. `leftovers` are the
-/// resources that may still have earlier values. Without them, any resource may.
+/// Records what the stack reads `now`, with the values. `leftovers` are the resources that may still have earlier
+/// values. If it is `None`, any resource may have them.
 fn update_lists(
     record: &mut Record,
     now: &Reads,
     leftovers: Option<&BTreeSet<ResourceAddress>>,
-    replace: bool,
+    old_entries: OldEntries,
 ) {
     // The values are computed before the lists change, because they depend on which entries were there
     // before.
     let held = holds::with(record, now, leftovers);
     let values = read_values::with(record, now, leftovers.is_some());
 
-    merge(record, &now.imports, replace);
-    merge_output_reads(record, now, replace);
-    merge(record, &now.cfn_imports, replace);
-    merge(record, &now.depends_on, replace);
+    merge_lists(record, now, old_entries);
 
     holds::set(record, held);
     read_values::set(record, values);
@@ -182,43 +190,51 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
 
     // If the lists on record cannot be read, all their entries stay.
     let Ok(mut kept) = Reads::from_record(record) else {
-        return update_lists(record, now, Some(users), false);
+        return update_lists(record, now, Some(users), OldEntries::Keep);
     };
     kept.imports.retain(|import| is_only_captured(import.export()));
     kept.cfn_imports.retain(|import| is_only_captured(import.export()));
 
-    merge(record, &(&kept.imports | &now.imports), true);
-    merge(record, &(&kept.cfn_imports | &now.cfn_imports), true);
+    merge(record, &(&kept.imports | &now.imports), OldEntries::Remove);
+    merge(record, &(&kept.cfn_imports | &now.cfn_imports), OldEntries::Remove);
 
     // The record does not say which resources have read an output.
-    merge_output_reads(record, now, false);
+    merge_output_reads(record, now, OldEntries::Keep);
     holds::set(record, held);
 }
 
-fn merge_output_reads(record: &mut Record, now: &Reads, replace: bool) {
-    let own = now.output_reads.iter().filter(|read| !now.is_from_cloudformation(read));
-    merge(record, &own.cloned().collect(), replace);
-    merge(record, &now.cfn_output_reads, replace);
+fn merge_lists(record: &mut Record, now: &Reads, old_entries: OldEntries) {
+    merge(record, &now.imports, old_entries);
+    merge_output_reads(record, now, old_entries);
+    merge(record, &now.cfn_imports, old_entries);
+    merge(record, &now.depends_on, old_entries);
 }
 
-/// Adds `now` to a list, or replaces the list by it. Known entries keep their place and the fields that this
-/// version of cdkd does not know, so that an unchanged list stays the same. New ones follow in the order of their names.
-fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, replace: bool) {
+fn merge_output_reads(record: &mut Record, now: &Reads, old_entries: OldEntries) {
+    let from_cdkd = now.output_reads.iter().filter(|read| !now.is_from_cloudformation(read));
+    merge(record, &from_cdkd.cloned().collect(), old_entries);
+    merge(record, &now.cfn_output_reads, old_entries);
+}
+
+/// Adds the entries `now` to a list. Existing entries keep their position and the fields that this version of cdkd does
+/// not know, so that an unchanged list stays the same. New entries are appended in sorted order.
+fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, old_entries: OldEntries) {
+    let keeps_old = old_entries == OldEntries::Keep;
     let mut missing: BTreeSet<&E> = now.iter().collect();
     let mut list: Vec<Value> = record.raw_reads::<E>();
 
     list.retain(|raw| match E::from_value(raw) {
         // An entry that is listed twice is kept once.
-        Some(entry) => missing.remove(&entry) || (!replace && !now.contains(&entry)),
+        Some(entry) => missing.remove(&entry) || (keeps_old && !now.contains(&entry)),
         // The entry has an unknown form, but a resource may still use what it names.
-        None => !replace,
+        None => keeps_old,
     });
 
     list.extend(missing.into_iter().map(Entry::to_value));
     record.set_raw_reads::<E>(list);
 }
 
-/// Gives a list back what it had in the record as the run has found it.
+/// Resets a list to its content in `found`, the record at the start of the run.
 fn restore<E: Entry>(record: &mut Record, found: &Record) {
     record.set_raw_reads::<E>(found.raw_reads::<E>());
 }

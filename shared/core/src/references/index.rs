@@ -1,4 +1,5 @@
-//! `exports.json`: the index of a region's exports. It spares an import the search through all records.
+//! The format of `exports.json`, which maps each export name of a region to its value and its *producer*, the stack
+//! that exports it. With this index, an `Fn::ImportValue` needs no search through the state records of all stacks.
 //!
 //! The index is only a hint. An import is verified with the record of its producer, and a destroy does not
 //! use the index at all. It can be rebuilt from the records at any time.
@@ -72,6 +73,7 @@ impl Index {
         let Ok(Value::Object(mut document)) = serde_json::from_slice(body) else {
             return Ok(ParsedIndex::Corrupt);
         };
+
         let version = document.get("indexVersion").unwrap_or(&Value::Null);
         if version.as_u64() != Some(INDEX_VERSION) {
             // Every greater number is a newer version, however it is written. Anything else never was one.
@@ -88,6 +90,7 @@ impl Index {
             }
             return Ok(ParsedIndex::Corrupt);
         }
+
         let Some(entries) = document.get_mut("exports").and_then(Value::as_object_mut) else {
             return Ok(ParsedIndex::Corrupt);
         };
@@ -95,9 +98,12 @@ impl Index {
             .into_iter()
             .map(|(name, entry)| Some((name.into(), Arc::new(StoredEntry::parse(entry)?))))
             .collect();
-        let here = document.get("region").is_none_or(|named| named.as_str() == Some(region.as_str()));
+        let is_for_region =
+            document.get("region").is_none_or(|named| named.as_str() == Some(region.as_str()));
         Ok(match exports {
-            Some(exports) if here => ParsedIndex::Index(Self { region: region.clone(), document, exports }),
+            Some(exports) if is_for_region => {
+                ParsedIndex::Index(Self { region: region.clone(), document, exports })
+            }
             _ => ParsedIndex::Corrupt,
         })
     }
@@ -108,16 +114,17 @@ impl Index {
         region: &Region,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences, Option<&'r str>)>,
     ) -> Self {
-        let records = records.into_iter().filter(|(key, ..)| key.region == *region);
-        let mut exports: Vec<_> = records
-            .flat_map(|(key, record, etag)| {
-                record
-                    .exports
-                    .iter()
-                    .map(move |(name, value)| (precedence(key, record, name), key, name, value, etag))
-            })
-            .collect();
+        let mut exports = Vec::new();
+        for (key, record, etag) in records {
+            if key.region != *region {
+                continue;
+            }
+            for (name, value) in &record.exports {
+                exports.push((precedence(key, record, name), key, name, value, etag));
+            }
+        }
         exports.sort_by_key(|(rank, ..)| *rank);
+
         let mut index = Self::new(region);
         for (_, key, name, value, etag) in exports {
             if index.lookup(name).is_none() {
@@ -168,13 +175,14 @@ impl Index {
 
     /// Enters the exports of a stack.
     ///
-    /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An
-    /// older record owns no name and gets only those that are free (requirements E1, E4). So the order in which two
-    /// such stacks are indexed does not matter. An export that is only held takes no name from another stack either.
+    /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An older
+    /// record gets only the names that are free (requirements E1, E4), so the order of indexing does not matter. The
+    /// same applies to a *held* export, which stays only until its consumers are deployed.
     fn add_exports(&mut self, key: &RecordKey, record: &RecordReferences) {
         for (name, value) in &record.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
-            if owner.is_none_or(|owner| owner == *key || record.says_exports && !record.only_holds(name)) {
+            let takes_precedence = record.says_exports && !record.only_holds(name);
+            if takes_precedence || owner.is_none_or(|owner| owner == *key) {
                 self.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag: None });
             }
         }
@@ -195,20 +203,20 @@ impl Index {
     /// Whether both indexes say the same, whatever the order of keys and the time of the last write. Then
     /// nothing is written (requirement E6).
     pub fn says_the_same(&self, other: &Self) -> bool {
-        let without = |index: &Self| {
+        let header = |index: &Self| {
             let mut document = index.document.clone();
             document.shift_remove("lastModified");
             Value::Object(document)
         };
-        let has_the_same = |(name, entry): (&ExportName, &Arc<StoredEntry>)| {
+        let is_in_other = |(name, entry): (&ExportName, &Arc<StoredEntry>)| {
             other
                 .exports
                 .get(name)
                 .is_some_and(|other| other == entry || strictly_equal(&json!(**other), &json!(**entry)))
         };
-        strictly_equal(&without(self), &without(other))
+        strictly_equal(&header(self), &header(other))
             && self.exports.len() == other.exports.len()
-            && self.exports.iter().all(has_the_same)
+            && self.exports.iter().all(is_in_other)
     }
 }
 

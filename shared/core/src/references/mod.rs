@@ -1,20 +1,19 @@
-//! References between stacks: what a stack exports and imports, and how a live consumer is kept from losing
-//! its producer (`docs/contributing/decisions/references.md#record-the-intent-then-read`).
+//! Decides everything about references between stacks. A *producer* exports a value, and a *consumer* imports it. cdkd
+//! has to find the value, and must not delete what a deployed consumer still uses
+//! (`docs/contributing/decisions/references.md#record-the-intent-then-read`).
 //!
-//! On the producer's side, [`exports`] decides what a template publishes and what a deploy takes away,
-//! [`export_state`] writes this into the record, and [`scan`] finds the consumers. On the consumer's side,
-//! [`resolve`] finds the values, and [`imports`] writes the imports into the record. The
-//! [handshake](crate::protocol::handshake) does the steps of both sides in a safe order.
+//! On the producer's side, [`exports`] decides what a template publishes and what a deploy takes away, [`export_state`]
+//! writes this into the state record, and [`scan`] finds the consumers. On the consumer's side, [`resolve`] finds the
+//! values, and [`imports`] writes the imports into the record. The [handshake](crate::protocol::handshake) does the
+//! steps of both sides in a safe order.
 //!
-//! A value knows the resources that it comes from: [`origins`] keeps them in the producer's record, and
-//! [`holds`] in the consumer's. With these, [`dependents`] finds the stacks that hold a [`deleted`] resource,
-//! wherever it is by now.
+//! cdkd also tracks which resources each value was computed from. [`origins`] stores that in the producer's record, and
+//! [`holds`] in the consumer's. [`dependents`] uses both to find the stacks that still use a [`deleted`] resource.
 //!
-//! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
-//! where an export is. [`proxy`] lets CloudFormation take part,
-//! and [`foreign_readers`] finds its stacks that read outputs.
+//! [`extract`] and [`index`] are caches that avoid reading all records. [`proxy`] shares exports with stacks that
+//! CloudFormation manages, and [`foreign_readers`] finds out which outputs those stacks read.
 //!
-//! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
+//! Nothing here accesses S3: functions get records, and return decisions and changed records.
 
 pub mod deleted;
 pub mod dependents;

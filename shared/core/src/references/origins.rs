@@ -1,4 +1,8 @@
-//! Keeps on a producer's record where the values of its exports come from (requirement E48).
+//! Maintains the field `origins` of a state record: for each exported value, the resources that it was computed from
+//! (its [`Provenance`]). An export of `Fn::GetAtt: [Table, Arn]`, for example, comes from the table.
+//!
+//! An importing stack copies the provenance into its own record. So cdkd can refuse to delete a resource while another
+//! stack still uses one of its values (requirement E48).
 
 use std::collections::BTreeSet;
 
@@ -8,49 +12,54 @@ use super::extract::{by_export, digest};
 use crate::name::ExportName;
 use crate::state::{Provenance, Provenances, Record};
 
-/// Returns what is known of one value of an export.
+/// Returns the provenance of one value of an export.
 pub fn find<'p>(origins: &'p Provenances, name: &ExportName, value: &Value) -> Option<&'p Provenance> {
     let known = origins.get(name)?;
     let digest = Some(digest(value));
     known.iter().find(|provenance| provenance.value == digest)
 }
 
-/// Returns the values that others may have from a record, each with its export: the published, withdrawn and earlier ones.
+/// Returns all export values that other stacks may have imported from this one: the published values, those that a run
+/// is removing, and the earlier values that the record keeps.
 pub fn values(record: &Record) -> Vec<(ExportName, Value)> {
-    let earlier = record.superseded().into_iter().flat_map(|(name, values)| {
-        let values = values.as_array().cloned().unwrap_or_default();
-        values.into_iter().map(move |value| (name.clone(), value))
-    });
-    record
-        .importable()
-        .into_iter()
-        .chain(record.withdrawing())
-        .chain(earlier)
-        .map(|(name, value)| (name.into(), value))
-        .collect()
+    let mut values: Vec<(ExportName, Value)> = Vec::new();
+    for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
+        values.push((name.into(), value));
+    }
+    for (name, earlier_values) in record.superseded() {
+        for value in earlier_values.as_array().into_iter().flatten() {
+            values.push((name.clone().into(), value.clone()));
+        }
+    }
+    values
 }
 
-/// Whether a record has a value without saying where it comes from, as those of earlier versions of cdkd and other tools do.
+/// Whether an export value has no provenance. Earlier versions of cdkd and other tools write such records.
 pub(crate) fn lacks_any(record: &Record) -> bool {
     values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }
 
-/// Returns the exports whose values name a resource of the stack's own that is no longer among the `existing` ones, by their
-/// fingerprints. Such a resource was deleted by hand.
+/// Returns the exports that refer to a resource of this stack which was deleted by hand. `existing` are the
+/// fingerprints (the ids that a provenance uses) of the resources that still exist.
 pub(crate) fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<ExportName> {
-    let is_gone = |(fingerprint, through): (&String, &Vec<String>)| {
-        // A value that has come through other stacks names a resource of theirs, which this record cannot
-        // have.
-        through.is_empty() && !existing.contains(fingerprint)
-    };
-    let is_dangling = |(name, value): &(ExportName, Value)| {
-        find(record.origins(), name, value).is_some_and(|origin| origin.resources.iter().any(is_gone))
-    };
-    by_export(record.importable()).into_iter().filter(is_dangling).map(|(name, _)| name).collect()
+    let mut dangling = Vec::new();
+    for (name, value) in by_export(record.importable()) {
+        let Some(provenance) = find(record.origins(), &name, &value) else { continue };
+
+        // A value that came through other stacks refers to their resources, which `existing` does not list.
+        let has_lost_resource = provenance
+            .resources
+            .iter()
+            .any(|(fingerprint, via_stacks)| via_stacks.is_empty() && !existing.contains(fingerprint));
+        if has_lost_resource {
+            dangling.push(name);
+        }
+    }
+    dangling
 }
 
-/// Writes the origins of the values that a record has now. Those that a deploy has `traced` come first, then those on record, and
-/// then those that a plan has `inferred`.
+/// Stores a provenance for each export value of the record. It prefers the provenance that the deploy has `traced`,
+/// then the one that the record already has, and last the one that the plan has `inferred`.
 pub fn update(record: &mut Record, traced: &Provenances, inferred: &Provenances) {
     let before = record.origins();
     let mut origins = Provenances::new();

@@ -1,7 +1,9 @@
-//! Predicts the exports of the stacks of a run before any of them is deployed.
+//! Predicts the exports and outputs of the stacks in a run, before these stacks are deployed.
 //!
-//! A plan of the whole run needs this: an export may move from one stack to another (requirement E29) or disappear,
-//! and what an earlier stack will publish may be known only after its deploy (requirement E37).
+//! If a run deploys `Data` and `Api`, the plan of `Api` has to import what `Data` will export, not what its state
+//! record has now. The export may be new, move to another stack or disappear (requirement E29), and its value may be
+//! known only after `Data` is deployed (requirement E37). So the lookup of an import asks [`PlannedStacks`] first, and
+//! the records second.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +21,15 @@ use crate::template::ChangeLikelihood;
 /// The stacks of a deploy, in the order in which they are planned.
 #[derive(Clone, Debug, Default)]
 pub struct PlannedStacks {
-    stacks: Vec<Member>,
+    stacks: Vec<PlannedStack>,
 }
 
 #[derive(Clone, Debug)]
-struct Member {
+struct PlannedStack {
     key: RecordKey,
     /// The names that the stack will export.
     names: BTreeSet<ExportName>,
+    /// The names that the stack exports or claims now, and will not export after the run.
     dropped: BTreeSet<ExportName>,
     /// Where the values on record come from.
     origins: Provenances,
@@ -36,12 +39,14 @@ struct Member {
 #[derive(Clone, Debug)]
 enum Planned {
     NotYet,
+    /// The stack is planned, and will publish these entries.
     Listing(OutputEntries),
-    /// The stack is applied, and publishes this when the run has watched its alarms.
+    /// The resources are deployed. The stack publishes these values once the run has finished watching its alarms.
     Staged(Published),
-    /// The stack is being applied, and offers these values to early creates. All others are known later.
+    /// The stack is being deployed. It already offers these values to new stacks that start early. Its other values are
+    /// not known yet.
     Pending(Published),
-    /// The stack cannot be planned. What others read from it counts as known later, so that they do not fail too.
+    /// The stack cannot be planned. Its values are treated as not known yet, so that its consumers do not fail too.
     Failed,
 }
 
@@ -55,8 +60,8 @@ pub enum Ahead {
 }
 
 impl PlannedStacks {
-    /// Adds a stack that will export `names`. `before` is its record, in which exports that a dead run
-    /// withdrew are republished.
+    /// Adds a stack that will export `names`. `before` is its record. The caller has already restored the exports that
+    /// an interrupted run had begun to remove.
     pub fn add<'n>(
         &mut self,
         key: &RecordKey,
@@ -64,18 +69,18 @@ impl PlannedStacks {
         names: impl IntoIterator<Item = &'n ExportName>,
     ) {
         let names: BTreeSet<ExportName> = names.into_iter().cloned().collect();
-        // A claim on record is that of a run that died, and this run clears it.
+        // A name that the record claims was reserved by an interrupted run, and this run releases it.
         let owned =
             |record: &Record| by_export(record.importable()).into_keys().chain(record.claimed_names());
         let exported: BTreeSet<ExportName> = before.into_iter().flat_map(owned).collect();
         let dropped = exported.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
-        self.stacks.push(Member { key: key.clone(), names, dropped, origins, plan: Planned::NotYet });
+        self.stacks.push(PlannedStack { key: key.clone(), names, dropped, origins, plan: Planned::NotYet });
     }
 
     /// Adds a stack that is [applied and not published](crate::run::steps::stage).
     pub fn add_staged(&mut self, key: RecordKey, published: Published) {
-        self.stacks.push(Member {
+        self.stacks.push(PlannedStack {
             key,
             names: published.export_names.iter().cloned().collect(),
             dropped: BTreeSet::new(),
@@ -87,7 +92,7 @@ impl PlannedStacks {
     /// Adds a stack that will export `names`, and has only some values so far.
     pub fn add_pending(&mut self, key: RecordKey, names: BTreeSet<ExportName>, offered: Published) {
         let origins = offered.origins.clone();
-        self.stacks.push(Member {
+        self.stacks.push(PlannedStack {
             key,
             names,
             dropped: BTreeSet::new(),
@@ -98,39 +103,41 @@ impl PlannedStacks {
 
     /// Sets what a stack will publish.
     pub fn plan(&mut self, key: &RecordKey, listing: &OutputEntries) {
-        if let Some(member) = self.stacks.iter_mut().find(|member| member.key == *key) {
-            member.plan = Planned::Listing(listing.clone());
+        if let Some(stack) = self.stacks.iter_mut().find(|stack| stack.key == *key) {
+            stack.plan = Planned::Listing(listing.clone());
         }
     }
 
     /// Marks a stack, with those nested in it, as one that cannot be planned.
     pub fn fail(&mut self, root: &RecordKey) {
-        for member in &mut self.stacks {
-            if member.key.region == root.region && is_within(member.key.stack.as_str(), &root.stack) {
-                member.plan = Planned::Failed;
+        for stack in &mut self.stacks {
+            if stack.key.region == root.region && is_within(stack.key.stack.as_str(), &root.stack) {
+                stack.plan = Planned::Failed;
             }
         }
     }
 
     /// Returns the exports that stacks of the run take away.
     pub fn dropped(&self) -> DroppedExports {
-        let of = |member: &Member| {
-            let key = member.key.clone();
-            member.dropped.clone().into_iter().map(move |name| (key.clone(), name))
-        };
-        self.stacks.iter().flat_map(of).collect()
+        let mut dropped = DroppedExports::new();
+        for stack in &self.stacks {
+            for name in &stack.dropped {
+                dropped.insert((stack.key.clone(), name.clone()));
+            }
+        }
+        dropped
     }
 
     /// Whether a stack of the run will export a name in a region.
     pub fn will_export(&self, region: &Region, name: &ExportName) -> bool {
-        self.stacks.iter().any(|member| member.key.region == *region && member.names.contains(name))
+        self.stacks.iter().any(|stack| stack.key.region == *region && stack.names.contains(name))
     }
 
     /// Whether a record belongs to a stack of the run, or to one nested in it.
     pub fn has(&self, key: &RecordKey) -> bool {
         self.stacks
             .iter()
-            .any(|member| member.key.region == key.region && is_within(key.stack.as_str(), &member.key.stack))
+            .any(|stack| stack.key.region == key.region && is_within(key.stack.as_str(), &stack.key.stack))
     }
 
     /// Checks that no two stacks of the run will export the same name in the same region.
@@ -139,11 +146,12 @@ impl PlannedStacks {
     /// Returns [`Code::ExportNameTakenError`], which lists every such name with its stacks (requirement E4).
     pub fn check(&self) -> Result<()> {
         let mut owners: BTreeMap<(&str, &ExportName), Vec<&RecordKey>> = BTreeMap::new();
-        for member in &self.stacks {
-            for name in &member.names {
-                owners.entry((member.key.region.as_str(), name)).or_default().push(&member.key);
+        for stack in &self.stacks {
+            for name in &stack.names {
+                owners.entry((stack.key.region.as_str(), name)).or_default().push(&stack.key);
             }
         }
+
         owners.retain(|_, stacks| stacks.len() > 1);
         let Some(((region, _), stacks)) = owners.first_key_value() else { return Ok(()) };
         let list: Vec<String> = owners
@@ -164,16 +172,14 @@ impl PlannedStacks {
         .detail("region", *region))
     }
 
-    /// Returns the exports and outputs whose values may turn out to be others than the predicted ones, with their producers.
+    /// Returns the exports and outputs whose actual values may differ from the predicted ones, by stack and name.
     pub fn may_change(&self) -> BTreeMap<(RecordKey, String), ChangeLikelihood> {
         let mut all = BTreeMap::new();
-        for member in &self.stacks {
-            if let Planned::Listing(listing) = &member.plan {
-                let change_likelihoods = listing.may_change.iter();
-                all.extend(
-                    change_likelihoods
-                        .map(|(name, likelihood)| ((member.key.clone(), name.clone()), *likelihood)),
-                );
+        for stack in &self.stacks {
+            if let Planned::Listing(listing) = &stack.plan {
+                for (name, likelihood) in &listing.may_change {
+                    all.insert((stack.key.clone(), name.clone()), *likelihood);
+                }
             }
         }
         all
@@ -182,17 +188,19 @@ impl PlannedStacks {
     /// Returns what the stack `own` will import, if a stack that was planned before it exports the name. If
     /// the result is `None`, only a record can have the export.
     pub fn export(&self, own: &RecordKey, name: &ExportName) -> Option<Ahead> {
-        let member = self.stacks.iter().find(|member| {
-            member.key != *own && member.key.region == own.region && member.names.contains(name)
+        let stack = self.stacks.iter().find(|stack| {
+            stack.key != *own && stack.key.region == own.region && stack.names.contains(name)
         })?;
-        match &member.plan {
+        match &stack.plan {
             Planned::NotYet => None,
-            Planned::Failed => Some(Ahead::After(member.key.clone())),
-            Planned::Staged(published) => staged(member, published, name),
-            Planned::Pending(offered) => Some(pending(member, offered, name)),
-            Planned::Listing(listing) => {
-                listing.entries.get(name).filter(|entry| entry.export).map(|entry| ahead(member, name, entry))
-            }
+            Planned::Failed => Some(Ahead::After(stack.key.clone())),
+            Planned::Staged(published) => published_value(stack, published, name),
+            Planned::Pending(offered) => Some(offered_or_later(stack, offered, name)),
+            Planned::Listing(listing) => listing
+                .entries
+                .get(name)
+                .filter(|entry| entry.export)
+                .map(|entry| planned_value(stack, name, entry)),
         }
     }
 
@@ -203,21 +211,22 @@ impl PlannedStacks {
     /// Returns [`Code::OutputNotFound`] if the source will not have the output after this run. The error
     /// lists those that it will have.
     pub fn output(&self, own: &RecordKey, source: &RecordKey, name: &str) -> Result<Option<Ahead>> {
-        let Some(member) = self.stacks.iter().find(|member| member.key == *source && source != own) else {
+        let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source && source != own) else {
             return Ok(None);
         };
-        let (found, names): (_, Vec<&String>) = match &member.plan {
+        let (found, names): (_, Vec<&String>) = match &stack.plan {
             Planned::NotYet => return Ok(None),
-            Planned::Failed => return Ok(Some(Ahead::After(member.key.clone()))),
-            Planned::Pending(offered) => return Ok(Some(pending(member, offered, &name.into()))),
+            Planned::Failed => return Ok(Some(Ahead::After(stack.key.clone()))),
+            Planned::Pending(offered) => return Ok(Some(offered_or_later(stack, offered, &name.into()))),
             Planned::Staged(published) => {
-                (staged(member, published, &name.into()), published.outputs.keys().collect())
+                (published_value(stack, published, &name.into()), published.outputs.keys().collect())
             }
             Planned::Listing(listing) => {
-                let found = listing.entries.get(name).map(|entry| ahead(member, name, entry));
+                let found = listing.entries.get(name).map(|entry| planned_value(stack, name, entry));
                 (found, listing.entries.keys().collect())
             }
         };
+
         let names = names.iter().map(|name| name.as_str());
         let lead_in =
             format!(" in its new template, but `{}` reads that output. The template has", own.stack);
@@ -225,11 +234,15 @@ impl PlannedStacks {
     }
 }
 
-fn pending(member: &Member, offered: &Published, name: &ExportName) -> Ahead {
-    staged(member, offered, name).unwrap_or_else(|| Ahead::After(member.key.clone()))
+fn offered_or_later(stack: &PlannedStack, offered: &Published, name: &ExportName) -> Ahead {
+    published_value(stack, offered, name).unwrap_or_else(|| Ahead::After(stack.key.clone()))
 }
 
-fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &ExportName) -> Option<Ahead> {
+fn published_value(
+    PlannedStack { key, origins, .. }: &PlannedStack,
+    published: &Published,
+    name: &ExportName,
+) -> Option<Ahead> {
     let value = published.outputs.get(name)?;
     Some(Ahead::Value(FoundValue {
         producer: key.clone(),
@@ -237,12 +250,12 @@ fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &Ex
         text: published.texts.get(name).cloned(),
         provenance: origins::find(origins, name, value).cloned(),
         needs_index_patch: false,
-        // Only the record of the producer tells.
+        // Only the producer's record says whether AWS is still working on its resources.
         may_be_stabilizing: true,
     }))
 }
 
-fn ahead(Member { key, origins, .. }: &Member, name: &str, entry: &OutputEntry) -> Ahead {
+fn planned_value(PlannedStack { key, origins, .. }: &PlannedStack, name: &str, entry: &OutputEntry) -> Ahead {
     match entry.value.stored() {
         Ok(value) => Ahead::Value(FoundValue {
             producer: key.clone(),

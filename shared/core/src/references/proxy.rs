@@ -1,8 +1,10 @@
-//! A proxy stack stands for a stack of cdkd in CloudFormation, under the same name. It has no resources of the app: only
-//! exports and outputs as literal values, and imports (`docs/reference/proxy-stacks.md`).
+//! Decides the content of a *proxy stack*, which lets stacks in CloudFormation and in cdkd import from each other
+//! (`docs/reference/proxy-stacks.md`). It is a small CloudFormation stack with the same name as a stack of cdkd. It has
+//! no resources of the app: only exports and outputs as literal values, and imports.
 //!
-//! An export leaves the proxy stack before its resource is touched, and enters it after it is on record. CloudFormation refuses
-//! to remove an export that a stack imports, so it decides every race with its own stacks.
+//! cdkd removes an export from the proxy stack before it changes the export's resource, and adds an export only after
+//! the state record has it. CloudFormation refuses to remove an export that one of its stacks imports, so there is no
+//! race with those stacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +45,8 @@ pub struct ProxyPlan {
     pub settings: ProxySettings,
     /// The exports that leave the proxy stack before any resource is touched.
     pub leaving: Vec<ExportName>,
-    /// The exports that other stacks of the run give up. They enter only in the clean-up, when they have left the other proxy stacks.
+    /// The exports that move here from other stacks of the run. They are added only in the clean-up, after they have
+    /// left the other proxy stacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arriving: Vec<ExportName>,
     /// The name of the output for each export of the root stack.
@@ -51,7 +54,7 @@ pub struct ProxyPlan {
     /// The settings that this deploy adds to the record. A rollback takes them off again.
     #[serde(default)]
     pub added: ProxySettings,
-    /// The settings of the revision that is deployed. A rollback publishes only what they allow.
+    /// The settings of the last successful deploy. A rollback publishes only what they allow.
     #[serde(default)]
     pub deployed: ProxySettings,
 }
@@ -67,15 +70,11 @@ pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySetti
         exports: Option<bool>,
         imports: Option<bool>,
     }
+
     let request = match &template.metadata[REQUEST] {
         Value::Null => Some(Request::default()),
-        given => {
-            if given.is_object() {
-                Request::deserialize(given).ok()
-            } else {
-                None
-            }
-        }
+        given if given.is_object() => Request::deserialize(given).ok(),
+        _ => None,
     };
     let request = request.ok_or_else(|| {
         let message = format!("the metadata `{REQUEST}` of stack `{}` is not valid", template.stack);
@@ -139,7 +138,8 @@ pub fn owner(template: &Value) -> Option<&str> {
     template["Metadata"][MARK].as_str()
 }
 
-/// Whether a template is that of a proxy stack, and has no other resources than [remaining](super::unadopted) ones.
+/// Whether a template is that of a proxy stack. Besides the placeholder, it may have [unadopted](super::unadopted)
+/// resources.
 pub fn is_proxy(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
     owner(template).is_some() && resources.all(|(id, resource)| id == PLACEHOLDER || is_unadopted(resource))
@@ -230,6 +230,7 @@ impl Proxy {
         touched.map(|(name, _)| name.into()).collect()
     }
 
+    /// Returns the content without the outputs that have these export names.
     #[must_use]
     pub fn without(&self, exports: &[ExportName]) -> Self {
         let mut next = self.clone();
@@ -237,7 +238,8 @@ impl Proxy {
         next
     }
 
-    /// Does the same as [`Self::without`], but keeps the outputs that stacks of CloudFormation may read. `root` is the record.
+    /// Like [`Self::without`], but an output that CloudFormation stacks may read with `Fn::GetStackOutput` stays, and
+    /// only loses its export name. `root` is the record of the root stack.
     #[must_use]
     pub fn unexporting(&self, exports: &[ExportName], root: &Record) -> Self {
         let mut next = self.without(exports);
@@ -257,35 +259,44 @@ impl Proxy {
             return self;
         }
         let read = root.proxy_outputs();
-        for (name, value) in plain(root, root.outputs()).filter(|(name, _)| read.contains(name)) {
+        for (name, value) in plain_texts(root, root.outputs()).filter(|(name, _)| read.contains(name)) {
             self.outputs.entry(name).or_insert(ProxyOutput { value, export: None });
         }
         self
     }
 
-    /// Returns the content with what the records of a tree publish now, without secrets. That of the root comes first.
+    /// Returns the content with the exports and outputs that `records` publish now, except secrets. The first record is
+    /// that of the root stack, and the others are those of its nested stacks.
     #[must_use]
     pub fn publishing(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
-        let known = self.exports();
+        let present_exports = self.exports();
         let mut outputs = BTreeMap::new();
+
         let exporters = if plan.settings.exports { records } else { &[] };
         let mut exports: Vec<_> =
-            exporters.iter().flat_map(|record| plain(record, record.importable())).collect();
-        // A retired export gets no new importers, and its value may be one that another tool has stored.
+            exporters.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
+
+        // A retired export, which has left the template, is not added: it gets no new importers, and another tool may
+        // have stored its value.
         let retired = records.first().map(|root| root.retired_exports()).unwrap_or_default();
-        exports.retain(|(name, _)| known.contains_key(name.as_str()) || !retired.contains_key(name.as_str()));
-        // An export that may be in use keeps its output, so these choose their names first.
-        exports.sort_by_key(|(name, _)| !known.contains_key(name.as_str()));
+        exports.retain(|(name, _)| {
+            present_exports.contains_key(name.as_str()) || !retired.contains_key(name.as_str())
+        });
+
+        // An export that is already present may be in use, and has to keep its output name. So these exports come
+        // first.
+        exports.sort_by_key(|(name, _)| !present_exports.contains_key(name.as_str()));
         for (name, value) in exports {
-            let key = known.get(name.as_str()).map(|(key, _)| (*key).to_owned());
+            let key = present_exports.get(name.as_str()).map(|(key, _)| (*key).to_owned());
             let key = key
                 .or_else(|| plan.keys.get(name.as_str()).cloned())
                 .filter(|key| !outputs.contains_key(key));
             let key = key.unwrap_or_else(|| format!("Export{}", digest(&json!(name))));
             outputs.insert(key, ProxyOutput { value, export: Some(name.into()) });
         }
+
         let root = if plan.settings.outputs { records.first() } else { None };
-        for (key, value) in root.into_iter().flat_map(|record| plain(record, record.outputs())) {
+        for (key, value) in root.into_iter().flat_map(|record| plain_texts(record, record.outputs())) {
             if key.starts_with(READ_BY_OTHERS) {
                 outputs.entry(key).or_insert(ProxyOutput { value, export: None });
             }
@@ -293,8 +304,8 @@ impl Proxy {
         Self { outputs, ..self.clone() }.with_read_outputs(plan, records)
     }
 
-    /// Returns the content after a rollback. Without a revision that says so, nothing of the records is published: another tool may have
-    /// stored a secret there in plain text.
+    /// Returns the content after a rollback. Values of the records are published only if the last successful deploy has
+    /// asked for that, because another tool may have stored a secret there in plain text.
     #[must_use]
     pub fn rolled_back(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
         if !Safeguard::RollBackProxyStack.is_on() {
@@ -312,9 +323,9 @@ impl Proxy {
     }
 }
 
-/// Returns those of a record's values that are texts without secrets. CloudFormation would resolve a dynamic reference even if
-/// cdkd takes it for text.
-fn plain(record: &Record, values: Map<String, Value>) -> impl Iterator<Item = (String, String)> {
+/// Returns the `values` that are texts without secrets. A text that looks like a dynamic reference is left out too,
+/// because CloudFormation would resolve it.
+fn plain_texts(record: &Record, values: Map<String, Value>) -> impl Iterator<Item = (String, String)> {
     let values = values.into_iter().filter(|(name, _)| !record.is_secret_output(name));
     values.filter_map(|(name, value)| {
         Some((name, value.as_str().filter(|text| !text.contains("{{resolve:"))?.to_owned()))

@@ -1,6 +1,8 @@
-//! Keeps on a reader's record which values of outputs its resources may have.
+//! Maintains the field `readValues` of a state record: the digests of the values that the stack has read with
+//! `Fn::GetStackOutput`. [`readers`](super::readers) compares them with the current outputs to find outdated stacks.
 //!
-//! A value enters before its first use, and leaves when all resources of the template have the next one.
+//! An output can have several values here, because a failed deploy may leave some resources with the old value and some
+//! with the new one. A value is added before its first use, and removed when all resources have the next one.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +23,7 @@ pub(crate) const ANY_OUTPUT: &str = "*";
 pub enum Match {
     /// The reader has no other value.
     Same,
+    /// The reader has at least one different value.
     Other,
     /// Its record does not say.
     Unknown,
@@ -32,7 +35,7 @@ impl Reads {
         let Some(held) = self.read_values.get(&read.id()) else { return Match::Unknown };
         let current = value.map(digest);
         // One known value that differs decides the matter, whatever the unknown ones are.
-        if held.iter().any(|one| one != UNKNOWN && Some(one) != current.as_ref()) {
+        if held.iter().any(|value_digest| value_digest != UNKNOWN && Some(value_digest) != current.as_ref()) {
             Match::Other
         } else if held.contains(UNKNOWN) {
             Match::Unknown
@@ -41,31 +44,36 @@ impl Reads {
         }
     }
 
-    /// Whether the stack may have got one of these values by a read.
+    /// Whether this stack may have got one of the `values` through `read`.
     pub fn may_have(&self, read: &OutputRead, values: &ReadValues) -> bool {
         let id = read.id();
         let held = self.read_values.get(&id);
-        let of_any_output =
-            values.get(&OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() }.id());
-        if held.zip(of_any_output).is_some_and(|(held, digests)| !held.is_disjoint(digests)) {
+
+        let any_output = OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() };
+        if let Some(held) = held
+            && let Some(digests) = values.get(&any_output.id())
+            && !held.is_disjoint(digests)
+        {
             return true;
         }
+
         let Some(digests) = values.get(&id) else { return false };
         held.is_none_or(|held| held.contains(UNKNOWN) || !held.is_disjoint(digests))
     }
 }
 
+/// Returns the values in a record.
 pub(super) fn on_record(record: &Record) -> ReadValues {
-    // Other tools change what the stack reads, and keep this field.
+    // Another tool has written a newer record. It may have changed the reads without updating this field.
     if record.version() > CURRENT_VERSION { ReadValues::new() } else { record.read_values() }
 }
 
-/// Returns the values that a stack has together with those of a deploy, before its reads are on record. Once the deploy is applied,
-/// the earlier ones are gone.
+/// Combines the values in the record with those that this deploy reads (`now`). Once the deploy is applied, the earlier
+/// values are dropped. Call it before the new reads are added to the record.
 pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
     let mut before = on_record(record);
     let mut after = now.read_values.clone();
-    for read in listed(record) {
+    for read in recorded_reads(record) {
         let values = after.entry(read.id()).or_default();
         if !is_applied {
             values.extend(before.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into()));
@@ -74,14 +82,14 @@ pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues
     after
 }
 
-/// Stores the values, after the reads are on record.
+/// Stores the values. Call it after the reads are added to the record.
 pub(super) fn set(record: &mut Record, mut values: ReadValues) {
-    let ids: BTreeSet<String> = listed(record).iter().map(OutputRead::id).collect();
+    let ids: BTreeSet<String> = recorded_reads(record).iter().map(OutputRead::id).collect();
     values.retain(|id, _| ids.contains(id));
     record.set_read_values(values);
 }
 
-fn listed(record: &Record) -> BTreeSet<OutputRead> {
+fn recorded_reads(record: &Record) -> BTreeSet<OutputRead> {
     let foreign = record.reads::<CfnOutputRead>().unwrap_or_default().into_iter().map(|read| read.0);
     record.reads::<OutputRead>().unwrap_or_default().into_iter().chain(foreign).collect()
 }

@@ -1,4 +1,8 @@
-//! Finds the stacks that read outputs with `Fn::GetStackOutput`, and those that still have an old value (requirement G13).
+//! Finds the *readers* of a stack, which use its outputs through `Fn::GetStackOutput` (requirement G13).
+//!
+//! Unlike an import, a read does not keep the other stack (the *producer*) from changing the output. So cdkd finds the
+//! readers in order to deploy them with the new values, and [`Downstream`] holds back the deletion of the producer's
+//! old resources while a reader still has an old value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +35,8 @@ pub struct Reader<'r> {
     /// The record that has the output. It may be that of a nested stack.
     #[serde(skip)]
     pub source: RecordKey,
-    /// The stack to which a resource has moved that the value names. The reader then counts as one of that stack.
+    /// If the value refers to a resource that has since moved, the resource's new stack. That stack is then the
+    /// producer.
     #[serde(skip)]
     pub new_owner: Option<RecordKey>,
     #[serde(skip)]
@@ -50,12 +55,12 @@ impl<'r> Reader<'r> {
         })
     }
 
-    /// Returns the stack as whose reader it counts.
+    /// Returns the root stack that the reader depends on.
     pub fn producer(&self) -> RecordKey {
         self.new_owner.clone().unwrap_or_else(|| lock_of(&self.source))
     }
 
-    /// Whether it may have one of these values.
+    /// Whether the reader may have one of these values.
     pub fn may_have(&self, values: &ReadValues) -> bool {
         self.reads.may_have(self.read, values)
     }
@@ -76,17 +81,22 @@ pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
     readable(records).flat_map(|(key, reads)| Reader::all_of(key, reads))
 }
 
-/// Returns the reads whose values name resources that have moved to other stacks since, each with its new owner.
+/// Returns the readers of values whose resources have since moved to another stack, each with `new_owner` set.
 pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
     let mut found = Vec::new();
     for (key, record) in records {
-        let Some(record) = record.ok().filter(|record| !record.former_outputs.is_empty()) else { continue };
+        let Ok(record) = record else { continue };
+        if record.former_outputs.is_empty() {
+            continue;
+        }
+
         let owner = lock_of(key);
-        let is_of_others =
-            |reader: &Reader<'_>| lock_of(reader.key) != owner && lock_of(&reader.source) != owner;
-        let readers =
-            all(records).filter(|reader| is_of_others(reader) && reader.may_have(&record.former_outputs));
-        found.extend(readers.map(|reader| Reader { new_owner: Some(owner.clone()), ..reader }));
+        for reader in all(records) {
+            let is_between_other_stacks = lock_of(reader.key) != owner && lock_of(&reader.source) != owner;
+            if is_between_other_stacks && reader.may_have(&record.former_outputs) {
+                found.push(Reader { new_owner: Some(owner.clone()), ..reader });
+            }
+        }
     }
     found
 }
@@ -115,7 +125,7 @@ pub(crate) fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> R
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
 pub(crate) fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Result<()> {
-    if lock.and_then(Lock::operation) == Some("destroy") { Err(source_goes(source)) } else { Ok(()) }
+    if lock.and_then(Lock::operation) == Some("destroy") { Err(being_destroyed(source)) } else { Ok(()) }
 }
 
 /// Refuses to read from a stack whose destroy has ended since its outputs were read, with or without success.
@@ -124,13 +134,13 @@ pub(crate) fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Resu
 /// Returns `ProducerBeingDestroyedError`.
 pub(crate) fn recheck_source(source: &RecordKey, now: Producer<'_>) -> Result<()> {
     match now {
-        Producer::Gone => Err(source_goes(source)),
-        Producer::Now(record) if record.is_being_destroyed() => Err(source_goes(source)),
+        Producer::Gone => Err(being_destroyed(source)),
+        Producer::Now(record) if record.is_being_destroyed() => Err(being_destroyed(source)),
         Producer::Now(_) | Producer::NotModified => Ok(()),
     }
 }
 
-fn source_goes(source: &RecordKey) -> Error {
+fn being_destroyed(source: &RecordKey) -> Error {
     let message = format!("the outputs of {source} cannot be read, because that stack is being destroyed");
     Error::new(Code::ProducerBeingDestroyedError, message)
         .hint("wait until the destroy has ended; then deploy that stack again, or remove the `Fn::GetStackOutput` references to it")
@@ -144,24 +154,24 @@ pub struct Downstream<'r> {
 }
 
 impl<'r> Downstream<'r> {
-    /// `counts` says which stacks have to have the current values.
+    /// `must_be_current` selects the stacks that have to have the current values.
     pub fn new(
         producer: &'r RecordKey,
         records: &'r [Extract<'r>],
-        counts: impl Fn(&RecordKey) -> bool,
+        must_be_current: impl Fn(&RecordKey) -> bool,
     ) -> Self {
         let all = Edges::on_record(records);
-        let edges = all.unprotected(producer).into_iter().filter(|edge| counts(&edge.consumer));
+        let edges = all.unprotected(producer).into_iter().filter(|edge| must_be_current(&edge.consumer));
         Self { producer, records, edges: edges.cloned().collect() }
     }
 
-    fn has(&self, kind: EdgeKind, consumer: &RecordKey, source: &RecordKey) -> bool {
+    fn has_edge(&self, kind: EdgeKind, consumer: &RecordKey, source: &RecordKey) -> bool {
         self.edges.contains(&Edge { kind, consumer: lock_of(consumer), producer: lock_of(source) })
     }
 
     fn readers(&self) -> impl Iterator<Item = Reader<'r>> {
         let readers = all(self.records).chain(for_moved_resources(self.records));
-        readers.filter(|reader| self.has(EdgeKind::Read, reader.key, &reader.producer()))
+        readers.filter(|reader| self.has_edge(EdgeKind::Read, reader.key, &reader.producer()))
     }
 
     /// Returns the records whose outputs [`Self::check`] needs.
@@ -169,7 +179,7 @@ impl<'r> Downstream<'r> {
         self.readers().map(|reader| reader.source).collect()
     }
 
-    /// Returns the stacks that have an earlier value of an export which passes on what was read.
+    /// Returns the stacks that import a value which a reader exports again, and that still have an earlier value.
     fn outdated_importers(&self) -> BTreeSet<&'r RecordKey> {
         let by_key: BTreeMap<_, _> = self.records.iter().copied().collect();
         let mut found = BTreeSet::new();
@@ -178,9 +188,10 @@ impl<'r> Downstream<'r> {
                 let Ok(source) = RecordKey::parse(&import.source_stack, &import.source_region) else {
                     continue;
                 };
-                if !self.has(EdgeKind::Import, key, &source) {
+                if !self.has_edge(EdgeKind::Import, key, &source) {
                     continue;
                 }
+
                 let exporter = by_key.get(&source).and_then(|record| record.ok());
                 let current = exporter.and_then(|record| record.exports.get(import.export())).map(digest);
                 let mut held = reads.holds.get(import.export()).into_iter().flatten();
@@ -206,6 +217,7 @@ impl<'r> Downstream<'r> {
         if outdated.is_empty() {
             return Ok(());
         }
+
         let names: Vec<String> = outdated.iter().map(ToString::to_string).collect();
         let message = format!(
             "the old resources of {} were not deleted. Its outputs have changed, and these stacks may still \

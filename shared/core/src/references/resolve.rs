@@ -1,8 +1,9 @@
-//! Finds the values of imports, and of outputs that are read with `Fn::GetStackOutput`.
+//! Finds the values for `Fn::ImportValue` and `Fn::GetStackOutput` in the state records of other stacks.
 //!
-//! A [`Resolver`] reads nothing itself: it says which records it needs, the caller passes them in, and in the
-//! end it has the values. A hit in the index counts only if the producer's record still confirms it (requirement
-//! E19). A name that the index misses is searched for in the records of the consumer's region.
+//! A [`Resolver`] does no I/O. It looks each export name up in the region's [`Index`], which names the *producer*, the
+//! stack that exports it. The caller reads the records of the [`Resolver::producers`] and passes them to
+//! [`Resolver::verify`], because the index may be outdated (requirement E19). If names are still missing, the caller
+//! passes all records of the region to [`Resolver::scan`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +32,8 @@ pub struct FoundValue {
     pub provenance: Option<Provenance>,
     /// Whether the index lacks this value and has to be corrected.
     pub needs_index_patch: bool,
-    /// Whether AWS may still work on a resource of the producer, so that an importer has to look at its record.
+    /// Whether AWS may still be creating or updating a resource of the producer. The importer then has to check the
+    /// producer's record before it uses the value.
     pub may_be_stabilizing: bool,
 }
 
@@ -59,7 +61,7 @@ impl FoundValue {
         Self { producer: producer.clone(), value, text, provenance, needs_index_patch, may_be_stabilizing }
     }
 
-    /// Does the same for an export that a scan has found, because the index has missed it.
+    /// Like [`Self::on_record`], for an export that the index lacked and a scan has found.
     fn from_scan(producer: &RecordKey, record: &RecordReferences, name: &ExportName, value: &Value) -> Self {
         Self {
             producer: producer.clone(),
@@ -140,6 +142,7 @@ impl FoundValue {
 /// Finds the exports that a stack imports.
 #[derive(Clone, Debug)]
 pub struct Resolver {
+    /// The importing stack.
     own: RecordKey,
     dropped: DroppedExports,
     names: IndexMap<ExportName, State>,
@@ -149,7 +152,8 @@ pub struct Resolver {
     unpublished: BTreeMap<ExportName, RecordKey>,
     /// The names that the stack exports itself. It cannot import them.
     own_names: BTreeSet<ExportName>,
-    /// The names that were found, and are retired.
+    /// The found exports that are retired: they have left the producer's template, and stay only for existing
+    /// importers.
     pub retired: BTreeSet<ExportName>,
 }
 
@@ -176,21 +180,24 @@ impl Resolver {
         index: Option<&Index>,
         dropped: DroppedExports,
     ) -> Self {
-        let hit = |name: &ExportName| {
-            let entry = index?.lookup(name)?;
+        let mut states = IndexMap::new();
+        for name in names {
+            let mut state = State::Miss;
             // A stack imports only from other stacks, and only from its own region (requirement E32).
-            let served = entry.producer != *own
+            if let Some(entry) = index.and_then(|index| index.lookup(name))
+                && entry.producer != *own
                 && entry.producer.region == own.region
-                && !dropped.contains(&(entry.producer.clone(), name.to_owned()));
-            served.then_some(State::Hit { producer: entry.producer, value: entry.value })
-        };
+                && !dropped.contains(&(entry.producer.clone(), name.to_owned()))
+            {
+                state = State::Hit { producer: entry.producer, value: entry.value };
+            }
+            states.insert(name.to_owned(), state);
+        }
 
-        let names =
-            names.into_iter().map(|name| (name.to_owned(), hit(name).unwrap_or(State::Miss))).collect();
         Self {
             own: own.clone(),
             dropped,
-            names,
+            names: states,
             exported: BTreeSet::new(),
             unpublished: BTreeMap::new(),
             own_names: BTreeSet::new(),
@@ -212,9 +219,9 @@ impl Resolver {
     /// Verifies the hits on a producer with its record, which is `None` if there is none. A name that the
     /// record does not confirm becomes a miss.
     ///
-    /// So does every hit on a record below version 9. Such a record owns no name, and a stack that owns the
-    /// name comes first (requirement E1). So does a hit on an export that is only held, because it may have
-    /// moved (requirement E29).
+    /// Two more kinds of hits become misses. A record below version 9 owns no names, and a stack that owns the name
+    /// takes precedence (requirement E1). A held export, which stays only until its consumers are deployed, may have
+    /// moved to another stack (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
         let held_exports = record.and_then(Record::deploy).unwrap_or_default().held_exports;
 

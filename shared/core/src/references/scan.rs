@@ -1,7 +1,8 @@
-//! Scans for consumers before anything that they import is taken away.
+//! Finds the stacks that import an export (its *consumers*), and builds the error that refuses to remove it. A destroy,
+//! or a deploy that removes exports, runs this scan before it deletes anything of the exporting stack (the *producer*).
 //!
-//! The scan trusts records alone. It fails if a record cannot be read, or if another tool holds a lock,
-//! because either may hide a consumer.
+//! The scan relies on the state records, never on the index of exports. It fails if a record cannot be read, or if
+//! another tool holds a lock, because either may hide a consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -180,17 +181,20 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
 
     let Intent::Withdraw(withdrawals) = intent else {
         let message = format!("{producer} cannot be destroyed while other stacks import from it: {imports}");
-        return Err(refusal(producer, scan, message).hint_to_destroy_consumers(ways_out(scan, intent)));
+        return Err(
+            refusal(producer, scan, message).hint_to_destroy_consumers(hint_for_consumers(scan, intent))
+        );
     };
 
-    let is_imported = |gone: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == gone.name);
+    let is_imported =
+        |withdrawal: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == withdrawal.name);
     let imported: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
     let reasons: Vec<String> = imported.iter().copied().map(reason).collect();
     let why =
         if reasons.is_empty() { String::new() } else { format!(" ({})", abridged(&reasons, NAMED, "; ")) };
 
     // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
-    if !imported.is_empty() && imported.iter().all(|gone| gone.why == Why::Changes) {
+    if !imported.is_empty() && imported.iter().all(|withdrawal| withdrawal.why == Why::Changes) {
         let message = format!("{producer} cannot change exports that other stacks import: {imports}{why}");
         return Err(refusal(producer, scan, message).hint(
             "include the importing stacks in this deploy, so that they get the new values, or remove `onExportChange` \
@@ -199,11 +203,11 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     }
 
     let message = format!("{producer} cannot remove exports that other stacks import: {imports}{why}");
-    Err(refusal(producer, scan, message).hint_to_destroy_consumers(ways_out(scan, intent)))
+    Err(refusal(producer, scan, message).hint_to_destroy_consumers(hint_for_consumers(scan, intent)))
 }
 
 /// Returns the hint that says how to get rid of the consumers.
-fn ways_out(scan: &Scan, intent: Intent<'_>) -> String {
+fn hint_for_consumers(scan: &Scan, intent: Intent<'_>) -> String {
     let commands = destroy_commands(scan.consumers.iter().map(|consumer| &consumer.key));
     match intent {
         Intent::Destroy => format!(
@@ -253,6 +257,7 @@ fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
     }
 }
 
+/// Creates the error, with the consumers in its details.
 pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Error {
     let consumer = |consumer: &Consumer| {
         json!({
@@ -274,8 +279,8 @@ pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Err
 /// Returns the first error, with the messages of all. A retryable one is returned alone, because then
 /// everything is tried again.
 pub fn together(mut errors: Vec<Error>) -> Result<()> {
-    if let Some(passing) = errors.iter().find(|error| error.kind() == Kind::Retryable) {
-        return Err(passing.clone());
+    if let Some(retryable) = errors.iter().find(|error| error.kind() == Kind::Retryable) {
+        return Err(retryable.clone());
     }
     if errors.len() < 2 {
         return errors.pop().map_or(Ok(()), Err);
@@ -283,24 +288,24 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
 
     let first = &errors[0];
     let messages: Vec<String> = errors.iter().map(|error| error.message().to_owned()).collect();
-    let mut whole = Error::new(first.code(), abridged(&messages, 20, "; "));
+    let mut combined = Error::new(first.code(), abridged(&messages, 20, "; "));
 
     // The command in the hint has to clear the way for all stacks.
     if let Some(hint) = first.hint_text() {
-        whole = if first.advises_to_destroy_consumers() {
+        combined = if first.advises_to_destroy_consumers() {
             let advising = errors.iter().filter(|error| error.advises_to_destroy_consumers());
             let own_command = command_for_consumers([first]);
-            whole.hint_to_destroy_consumers(hint.replace(&own_command, &command_for_consumers(advising)))
+            combined.hint_to_destroy_consumers(hint.replace(&own_command, &command_for_consumers(advising)))
         } else {
-            whole.hint(hint)
+            combined.hint(hint)
         };
     }
 
     let consumers: Vec<Value> = errors.iter().flat_map(listed_consumers).take(NAMED).cloned().collect();
     if !consumers.is_empty() {
-        whole = whole.detail("consumers", consumers);
+        combined = combined.detail("consumers", consumers);
     }
-    Err(whole.detail("errors", errors.iter().take(20).map(Error::cause).collect::<Vec<_>>()))
+    Err(combined.detail("errors", errors.iter().take(20).map(Error::cause).collect::<Vec<_>>()))
 }
 
 /// Returns the entries of the detail `consumers`, which [`refusal`] has written.
@@ -642,8 +647,8 @@ mod tests {
         let three =
             together(vec![both, refuse(&key("R"), &other, Intent::Destroy).unwrap_err()]).unwrap_err();
         assert!(three.hint_text().unwrap().contains(" Other --region"), "{three:?}");
-        let passing = Error::new(Code::Throttled, "slow down");
-        assert_eq!(together(vec![p, passing.clone()]), Err(passing));
+        let retryable = Error::new(Code::Throttled, "slow down");
+        assert_eq!(together(vec![p, retryable.clone()]), Err(retryable));
     }
 
     #[test]

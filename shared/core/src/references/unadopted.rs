@@ -1,7 +1,12 @@
-//! Resources that remain in an adopted stack of CloudFormation, because they could never return to one.
+//! Edits the template for *unadopted* resources. When cdkd adopts a CloudFormation stack, some resources could never be
+//! imported back into CloudFormation. They remain in the original stack, and cdkd changes them by updating that stack.
 //!
-//! That stack is a [proxy stack](super::proxy) with more resources. Their properties are literal values, and cdkd changes or removes
-//! one of them at a time. They are retained until then, so whoever deletes the stack deletes none of them.
+//! The stack is then a [proxy stack](super::proxy) with these additional resources. Their properties are literal
+//! values, and each update changes or removes one of them. They have `DeletionPolicy: Retain`, so deleting the stack
+//! deletes none of them.
+//!
+//! A *single-resource stack* is the CloudFormation stack through which cdkd otherwise provisions such a resource. An
+//! unadopted resource is described by the same template, which is merged into the shared stack.
 
 use serde_json::{Map, Value, json};
 
@@ -17,14 +22,17 @@ use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
 use crate::value::{Node, Secret};
 
-/// The metadata of a resource that says to which remaining one it belongs, and which call has written it last.
+/// The key in a resource's metadata that names the unadopted resource it belongs to (`of`), and the update that wrote
+/// it last (`call`).
 const MARK: &str = "cdkd:remains";
-/// The metadata of a template for an import that has the unadopted resources as they were written, as a text.
+/// The key in the metadata of an import template that keeps the unadopted resources as they were before macros ran, as
+/// JSON text.
 const WRITTEN: &str = "cdkd:remains";
-/// How the names of the outputs with attributes begin.
+/// The prefix of the outputs that expose the attributes of unadopted resources.
 const OUTPUTS: &str = "CdkdRemains";
 
-/// Where a resource remains. Its text stands where other resources have the name of their single-resource stack.
+/// The location of an unadopted resource. The state record stores it as `stack#LogicalId`, in the field that otherwise
+/// has the name of the single-resource stack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 #[display("{stack}#{logical_id}")]
 pub struct Address<'a> {
@@ -42,7 +50,8 @@ impl<'a> Address<'a> {
         Self::parse(state.stack()?)
     }
 
-    /// Returns the name of the secret through which the stack tells the attributes of a custom resource.
+    /// Returns the name of the secret into which the stack writes the attributes of a custom resource, so that cdkd can
+    /// read them.
     pub fn probe_secret(self) -> String {
         attribute_store::name(&self.to_string())
     }
@@ -62,7 +71,8 @@ impl<'a> Address<'a> {
         template["Resources"][prefix_of_outputs(self.logical_id)] = secret;
     }
 
-    /// Returns those outputs of the stack that are about the resource, under the names that a single-resource stack would give them.
+    /// Returns the outputs that belong to this resource, under the names that they would have in a single-resource
+    /// stack.
     pub fn own_outputs(self, outputs: &Map<String, Value>) -> Map<String, Value> {
         let prefix = prefix_of_outputs(self.logical_id);
         let own =
@@ -71,9 +81,11 @@ impl<'a> Address<'a> {
     }
 }
 
-/// Returns the properties of a custom resource as a stack of CloudFormation has to have them, or `None` if it cannot.
+/// Returns the properties of a custom resource for the template of `stack`, or `None` if they cannot be expressed
+/// there.
 ///
-/// CloudFormation resolves no reference to a secret for a handler. So a hidden attribute has to come from a resource in the same stack.
+/// CloudFormation does not resolve references to secrets for a custom resource. So a secret attribute of another
+/// resource is written as `Fn::GetAtt`, which works only if that resource is in the same stack.
 pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
     if properties
         .secrets()
@@ -148,8 +160,9 @@ impl UnadoptedResources {
         unadopted
     }
 
-    /// Returns what remains of a stack at the end of its adoption. `template` is the one that was deployed.
-    /// What refers to anything gets the value on record, so CloudFormation finds nothing to change.
+    /// Returns the resources that remain in `stack` after its adoption. `template` is the one that CloudFormation has
+    /// deployed. Each property with an intrinsic function gets its recorded value, so CloudFormation finds nothing to
+    /// change.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if such a value is a secret that the record does not have.
@@ -161,23 +174,24 @@ impl UnadoptedResources {
             else {
                 continue;
             };
-            let of_handler = if schema::is_custom(state.type_name()) {
+            let custom_properties = if schema::is_custom(state.type_name()) {
                 handler_properties(&state.lifted(), stack, record)
             } else {
                 None
             };
-            let recorded = of_handler.as_ref().unwrap_or(state.properties());
+            let recorded = custom_properties.as_ref().unwrap_or(state.properties());
 
             let mut properties = Map::new();
             let written = template["Resources"][logical_id]["Properties"].as_object();
             for (name, expression) in written.into_iter().flatten() {
                 let value = if is_literal(expression) { Some(expression) } else { recorded.get(name) };
                 let Some(value) = value else { continue };
-                if of_handler.is_none() && value != expression && value.to_string().contains(MASK) {
+                if custom_properties.is_none() && value != expression && value.to_string().contains(MASK) {
                     return Err(needs_secret(logical_id, name));
                 }
                 properties.insert(name.clone(), value.clone());
             }
+
             let mut resource = json!({ "Type": state.type_name(), "Properties": properties });
             if let Some(policy) = state.update_replace_policy() {
                 resource["UpdateReplacePolicy"] = json!(policy);
@@ -208,8 +222,9 @@ impl UnadoptedResources {
         }
     }
 
-    /// Refuses to give the stack `name` the template of the app while it has a resource that the `record` does not have there.
-    /// The resource would leave the stack, through which its new owner reaches it.
+    /// Refuses to release a stack to CloudFormation while the stack `name` has an unadopted resource that `record` no
+    /// longer lists. The app's template would remove the resource from that stack, and its new owner could no longer
+    /// change it.
     ///
     /// # Errors
     /// Returns `CannotRelease`.
@@ -219,9 +234,9 @@ impl UnadoptedResources {
             record.resource_states().any(|(_, state)| Address::from_state(state) == Some(address))
         };
         let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
-        let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
+        let Some(unrecorded) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
         let message = format!(
-            "the stack cannot go back to CloudFormation yet. `{stranger}` has stayed in the CloudFormation \
+            "the stack cannot go back to CloudFormation yet. `{unrecorded}` has stayed in the CloudFormation \
              stack `{name}` since the adoption, but is no longer part of that stack in the app"
         );
         let hint = "if you moved the resource to another stack, move it back. If you removed it, deploy the app \
@@ -258,6 +273,7 @@ impl UnadoptedResources {
         if !self.has_macros() {
             return template;
         }
+
         for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
             let is_made =
                 |owner: &String| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource);
@@ -266,6 +282,7 @@ impl UnadoptedResources {
                 template["Resources"][id] = resource.clone();
             }
         }
+
         template["Metadata"][WRITTEN] = self.add_to(json!({})).to_string().into();
         if let Some(sections) = template.as_object_mut() {
             sections.shift_remove(TRANSFORM);
@@ -301,8 +318,8 @@ impl UnadoptedResources {
         self.resources.get(logical_id).is_some_and(|resource| resource["Metadata"][MARK]["call"] == call)
     }
 
-    /// Makes the next change that takes a resource out of the stack. CloudFormation obeys the `DeletionPolicy` of the template
-    /// before the one without the resource, so there may be two.
+    /// Makes the next change towards removing a resource from the stack. CloudFormation applies the `DeletionPolicy` of
+    /// the previous template. So a first update may have to set the policy, and a second one removes the resource.
     pub fn take_out(&mut self, logical_id: &str, deletion_policy: &str) {
         match self.resources.get_mut(logical_id) {
             Some(resource) if resource["DeletionPolicy"] != deletion_policy => {

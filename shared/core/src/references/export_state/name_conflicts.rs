@@ -1,4 +1,7 @@
-//! Refuses an export name that another stack in the region owns.
+//! Keeps export names unique in a region, as CloudFormation does.
+//!
+//! A deploy first *claims* its new export names in its own state record, and then calls [`conflicts`] with the records
+//! of all other stacks. So two concurrent deploys cannot both get the same name.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +12,9 @@ use crate::next_command::NextCommand;
 use crate::references::abridged;
 use crate::references::extract::RecordReferences;
 
-/// Checks that no other stack of the region owns one of the names. A stack owns what it exports or claims,
-/// and also what it withdraws, because that run may still be refused.
+/// Checks that no stack other than `own` owns one of the `names`. A stack owns the names that it exports or claims. It
+/// also owns a name that it has begun to remove, because that removal may still be undone. `dropped` are the names that
+/// other stacks give up in this run, which `own` may take.
 ///
 /// # Errors
 /// Returns [`Code::ExportNameTakenError`], which lists every such name with its owner (requirement E4).
@@ -20,9 +24,9 @@ pub fn conflicts<'r>(
     dropped: &DroppedExports,
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
-    // Each entry has a name, its owner, and whether that owner has only claimed it.
+    // Each entry has a name, its owner, and whether the owner has only claimed the name so far.
     let mut taken: Vec<(ExportName, &RecordKey, bool)> = Vec::new();
-    // A rollback needs each of these stacks, also one that would give up its export in this run.
+    // The stacks for the rollback command in the hint. It also needs a stack that would drop its export in this run.
     let mut exporters = BTreeSet::new();
     for (key, record) in records {
         if key == own || key.region != own.region {
@@ -58,6 +62,7 @@ pub fn conflicts<'r>(
     let describe = |(name, key, claimed): &(ExportName, &RecordKey, bool)| {
         format!("`{name}` is {} by {key}", if *claimed { "claimed" } else { "exported" })
     };
+
     let list = abridged(&taken.iter().map(describe).collect::<Vec<_>>(), 20, "; ");
     let message = format!("{own} cannot export a name that another stack in the region uses: {list}");
     Err(Error::new(Code::ExportNameTakenError, message)

@@ -1,4 +1,8 @@
-//! Checks for a consumer that its producer still has an export, and is not being destroyed.
+//! Checks that an imported export still exists before the importing stack (the *consumer*) uses its value.
+//!
+//! The consumer reads the state record of the exporting stack (the *producer*), records the import, and reads the
+//! producer's record again. A producer that has begun to remove the export in between has not seen the import, so the
+//! consumer has to stop.
 //!
 //! The consumer's second read compares the value and not only the name, because the producer may have been
 //! destroyed and deployed again between the two reads (requirement E25).

@@ -1,8 +1,9 @@
-//! Decides which outputs of an adopted stack stay in its [proxy stack](super::proxy), because stacks of CloudFormation read them with
-//! `Fn::GetStackOutput` (requirement E43).
+//! Decides which outputs have to stay in CloudFormation when cdkd adopts a stack (requirement E43).
 //!
-//! CloudFormation lists the importers of an export, but not the readers of an output. So its templates are searched, and an output
-//! stays if the search cannot rule a reader out.
+//! Other CloudFormation stacks, the *foreign readers*, may read these outputs with `Fn::GetStackOutput`. cdkd keeps
+//! such outputs in a [proxy stack](super::proxy), a small CloudFormation stack of the same name. CloudFormation lists
+//! the importers of an export, but not the readers of an output. So cdkd searches the deployed templates, and keeps an
+//! output unless the search rules out every reader.
 
 mod reads;
 mod secrets;
@@ -39,8 +40,9 @@ pub struct ReadOutputs {
     pub warnings: Vec<String>,
 }
 
-/// Whether CloudFormation is ruled out in a region, by the message with which it refuses to list its stacks there. The Region deny
-/// control of AWS Control Tower is such a service control policy. One that applies at `home` too is not about regions.
+/// Whether a service control policy blocks the whole region, so that it needs no search. `message` is the error from
+/// listing the stacks there. The Region deny control of AWS Control Tower is such a policy. A denial in cdkd's `home`
+/// region is not about regions.
 pub fn is_denied_region(region: &Region, home: &Region, message: &str) -> bool {
     region != home && message.contains("service control policy")
 }
@@ -51,50 +53,53 @@ impl ReaderSearch {
         self.gaps.extend(other.gaps);
     }
 
-    /// Returns the outputs of a stack that are read, or may be. An output that is certainly read counts even if it has a secret,
-    /// so that the adoption is refused.
+    /// Returns the outputs of a stack that are read, or may be read. An output with a secret is included only if it is
+    /// certainly read, which then makes the adoption fail.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if an output of a nested stack is read, because that stack cannot stay.
     pub fn outputs_of(&self, key: &RecordKey, stack: &StackDescription) -> Result<ReadOutputs> {
         self.check_nested(key, stack)?;
-        let mut certain = BTreeSet::new();
+
+        let mut certainly_read = BTreeSet::new();
         let mut readers = BTreeSet::new();
-        let mut doubtful = BTreeSet::new();
+        let mut possibly_read = BTreeSet::new();
         let mut reasons = BTreeSet::new();
         for name in &stack.outputs {
             for read in self.reads.iter().filter(|read| read.may_name(key, name)) {
                 if read.is_certain() {
-                    certain.insert(name.as_str());
+                    certainly_read.insert(name.as_str());
                     readers.insert(read.reader.to_string());
                 } else {
-                    doubtful.insert(name.as_str());
+                    possibly_read.insert(name.as_str());
                     reasons.insert(format!("{} computes which output it reads", read.reader));
                 }
             }
         }
+
         if !self.gaps.is_empty() {
-            doubtful.extend(stack.outputs.iter().map(String::as_str));
+            possibly_read.extend(stack.outputs.iter().map(String::as_str));
             reasons.extend(self.gaps.iter().cloned());
         }
-        let (secret, doubtful): (BTreeSet<&str>, BTreeSet<&str>) =
-            doubtful.difference(&certain).partition(|name| secrets::may_have_secret(stack, name));
+
+        let (secret, possibly_read): (BTreeSet<&str>, BTreeSet<&str>) =
+            possibly_read.difference(&certainly_read).partition(|name| secrets::may_have_secret(stack, name));
 
         let readers = abridged(&Vec::from_iter(readers), NAMED, ", ");
         let reasons = abridged(&Vec::from_iter(reasons), NAMED, "; ");
         let mut warnings = Vec::new();
-        if !certain.is_empty() {
+        if !certainly_read.is_empty() {
             warnings.push(format!(
                 "{key} moves to cdkd, but its outputs {} stay in CloudFormation, because these stacks read \
                  them: {readers}. {ABOUT_PROXY}. {HOW_TO_END}",
-                quoted(certain.iter().copied())
+                quoted(certainly_read.iter().copied())
             ));
         }
-        if !doubtful.is_empty() {
+        if !possibly_read.is_empty() {
             warnings.push(format!(
                 "{key} moves to cdkd, but its outputs {} stay in CloudFormation, because CloudFormation \
                  stacks may read them: {reasons}. {ABOUT_PROXY}. {HOW_TO_END}",
-                quoted(doubtful.iter().copied())
+                quoted(possibly_read.iter().copied())
             ));
         }
         if !secret.is_empty() {
@@ -105,7 +110,8 @@ impl ReaderSearch {
                 quoted(secret)
             ));
         }
-        let names = certain.union(&doubtful).map(|name| (*name).to_owned()).collect();
+
+        let names = certainly_read.union(&possibly_read).map(|name| (*name).to_owned()).collect();
         Ok(ReadOutputs { names, warnings })
     }
 
@@ -117,7 +123,7 @@ impl ReaderSearch {
     pub fn check_unread(&self, key: &RecordKey, leaving: &[String]) -> Result<()> {
         let is_affected =
             |read: &&ForeignRead| read.is_certain() && leaving.iter().any(|name| read.may_name(key, name));
-        let Some(readers) = readers_in_words(self.reads.iter().filter(is_affected)) else { return Ok(()) };
+        let Some(readers) = list_readers(self.reads.iter().filter(is_affected)) else { return Ok(()) };
         let message = format!(
             "an earlier adoption of {key} was interrupted, and finishing it would remove outputs that these \
              CloudFormation stacks read: {readers}"
@@ -129,6 +135,7 @@ impl ReaderSearch {
         )))
     }
 
+    /// Fails if a CloudFormation stack reads an output of one of the nested stacks. The first id is that of the root.
     fn check_nested(&self, key: &RecordKey, stack: &StackDescription) -> Result<()> {
         let ids = stack.ids();
         let nested: Vec<&str> = ids.iter().skip(1).map(|id| reads::stack_name(id)).collect();
@@ -136,7 +143,7 @@ impl ReaderSearch {
             read.stack.as_deref().is_some_and(|name| nested.contains(&name))
                 && read.region.as_deref() == Some(key.region.as_str())
         };
-        let Some(readers) = readers_in_words(self.reads.iter().filter(reads_nested)) else { return Ok(()) };
+        let Some(readers) = list_readers(self.reads.iter().filter(reads_nested)) else { return Ok(()) };
         let message =
             format!("these CloudFormation stacks read outputs of a nested stack of {key}: {readers}");
         Err(Error::new(Code::CannotAdopt, message).hint(
@@ -146,7 +153,7 @@ impl ReaderSearch {
 }
 
 /// Lists the stacks that have these reads, if there are any.
-fn readers_in_words<'r>(reads: impl Iterator<Item = &'r ForeignRead>) -> Option<String> {
+fn list_readers<'r>(reads: impl Iterator<Item = &'r ForeignRead>) -> Option<String> {
     let readers: BTreeSet<String> = reads.map(|read| read.reader.to_string()).collect();
     (!readers.is_empty()).then(|| abridged(&Vec::from_iter(readers), NAMED, ", "))
 }

@@ -1,7 +1,9 @@
-//! Finds the calls of `Fn::GetStackOutput` in a template that CloudFormation has deployed.
+//! Finds the calls of `Fn::GetStackOutput` in a template that CloudFormation has deployed. Before cdkd adopts a stack,
+//! it needs to know which of its outputs other CloudFormation stacks read.
 //!
-//! The template may use anything that CloudFormation accepts, also what cdkd would refuse. So it is not parsed as one of an app:
-//! conditions count as true, and an argument that is more than text, parameters and mappings counts as unknown.
+//! The template may use features that cdkd does not support, so cdkd's template parser is not used. Every condition is
+//! taken as true. An argument is evaluated only if it consists of text, parameters and mappings, and is unknown
+//! otherwise.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +35,7 @@ pub struct ForeignRead {
 }
 
 impl ForeignRead {
+    /// Whether this call may read an output of the stack `key`. An unknown argument matches anything.
     pub(super) fn may_name(&self, key: &RecordKey, output: &str) -> bool {
         self.stack.as_deref().is_none_or(|name| name == key.stack.as_str())
             && self.region.as_deref().is_none_or(|name| name == key.region.as_str())
@@ -59,21 +62,21 @@ impl ForeignStack<'_> {
     /// Returns what the stack may read in its own account.
     pub fn reads(&self) -> Vec<ForeignRead> {
         let mut reads = Vec::new();
-        let mut waiting = vec![&self.template];
-        while let Some(value) = waiting.pop() {
+        let mut to_visit = vec![&self.template];
+        while let Some(value) = to_visit.pop() {
             match value {
                 Value::Object(members) => {
                     reads.extend(members.get(FUNCTION).and_then(|arguments| self.read(arguments)));
-                    waiting.extend(members.values());
+                    to_visit.extend(members.values());
                 }
-                Value::Array(items) => waiting.extend(items),
+                Value::Array(items) => to_visit.extend(items),
                 _ => {}
             }
         }
         reads
     }
 
-    /// Returns `None` for a read in another account.
+    /// Evaluates the arguments of one call. Returns `None` if the call reads from another account.
     fn read(&self, arguments: &Value) -> Option<ForeignRead> {
         let role = self.text(&arguments["RoleArn"]);
         let account = role.as_deref().and_then(Arn::parse).map(|arn| arn.account);
@@ -116,6 +119,7 @@ impl ForeignStack<'_> {
         }
     }
 
+    /// Evaluates an `Fn::Sub`.
     fn substitute(&self, pattern: &Value, variables: &Value) -> Option<String> {
         let pattern = self.text(pattern)?;
         let mut pieces = pattern.split("${");
@@ -132,6 +136,7 @@ impl ForeignStack<'_> {
         Some(text)
     }
 
+    /// Returns the value of a parameter or pseudo parameter.
     fn variable(&self, name: &str) -> Option<String> {
         match name {
             "AWS::AccountId" => Some(self.account.to_string()),
