@@ -1,5 +1,5 @@
-//! Finds out what is in the account, if a template asks for it: the availability zones for `Fn::GetAZs`, and
-//! for `Rules` the values that parameters of AWS-specific types may have.
+//! Looks up resources of the account that a template needs before it can be evaluated: the availability zones for
+//! `Fn::GetAZs`, and for the section `Rules` the values of an AWS-specific parameter type, such as all VPC ids.
 //!
 //! Sources: AWS CloudFormation User Guide, "Rule functions"; Amazon EC2 API Reference, the `Describe`
 //! actions; AWS Systems Manager API Reference, `DescribeParameters`; Amazon Route 53 API Reference,
@@ -109,7 +109,7 @@ impl<'a> AccountResources<'a> {
     /// Source: AWS CloudFormation Template Reference, "`Fn::GetAZs`".
     pub(crate) async fn zones(&self) -> Result<LookupResult> {
         let subnets = Listing { value: "availabilityZone", ..*listing("AWS::EC2::Subnet::Id")? };
-        match self.described(&subnets, &[("default-for-az", "true")]).await? {
+        match self.list_values(&subnets, &[("default-for-az", "true")]).await? {
             LookupResult::List(zones) if zones.is_empty() => self.all_zones().await,
             found => Ok(found),
         }
@@ -118,7 +118,7 @@ impl<'a> AccountResources<'a> {
     /// Returns the availability zones of a region that this account can use, sorted by name. Local Zones and
     /// Wavelength Zones are left out.
     async fn all_zones(&self) -> Result<LookupResult> {
-        self.described(listing("AWS::EC2::AvailabilityZone::Name")?, &[("zone-type", "availability-zone")])
+        self.list_values(listing("AWS::EC2::AvailabilityZone::Name")?, &[("zone-type", "availability-zone")])
             .await
     }
 
@@ -128,7 +128,7 @@ impl<'a> AccountResources<'a> {
             "AWS::SSM::Parameter::Name" => self.parameter_names().await,
             "AWS::EC2::AvailabilityZone::Name" => self.all_zones().await,
             "AWS::Route53::HostedZone::Id" => self.hosted_zones().await,
-            _ => self.described(listing(type_name)?, &[]).await,
+            _ => self.list_values(listing(type_name)?, &[]).await,
         }
     }
 
@@ -141,7 +141,7 @@ impl<'a> AccountResources<'a> {
         attribute: &str,
     ) -> Result<LookupResult> {
         // The default network ACL and security group of a VPC are separate resources that name the VPC.
-        let of_vpc = |action, items, element| Listing {
+        let vpc_listing = |action, items, element| Listing {
             type_name: "",
             action,
             items,
@@ -152,23 +152,26 @@ impl<'a> AccountResources<'a> {
         let vpc = ("vpc-id", value);
         match attribute {
             "DefaultNetworkAcl" => {
-                let listing = of_vpc("DescribeNetworkAcls", &["networkAclSet", "item"], "networkAclId");
-                return self.described(&listing, &[vpc, ("default", "true")]).await;
+                let listing = vpc_listing("DescribeNetworkAcls", &["networkAclSet", "item"], "networkAclId");
+                return self.list_values(&listing, &[vpc, ("default", "true")]).await;
             }
             "DefaultSecurityGroup" => {
-                let listing = of_vpc("DescribeSecurityGroups", &["securityGroupInfo", "item"], "groupId");
-                return self.described(&listing, &[vpc, ("group-name", "default")]).await;
+                let listing =
+                    vpc_listing("DescribeSecurityGroups", &["securityGroupInfo", "item"], "groupId");
+                return self.list_values(&listing, &[vpc, ("group-name", "default")]).await;
             }
             _ => {}
         }
+
         let listing = listing(type_name)?;
         let filters = [(listing.filter, value)];
         if let Some(tag) = attribute.strip_prefix(TAGS) {
             let path = [listing.items, &["tagSet", "item"]].concat();
-            let tags = self.elements(listing, &filters, &path).await?;
+            let tags = self.describe_elements(listing, &filters, &path).await?;
             let tag = tags.into_iter().find(|item| item.get("key").is_some_and(|key| key == tag));
             return Ok(LookupResult::List(tag.and_then(|mut tag| tag.remove("value")).into_iter().collect()));
         }
+
         let element = match attribute {
             "VpcId" => "vpcId",
             "AvailabilityZone" => "availabilityZone",
@@ -182,19 +185,20 @@ impl<'a> AccountResources<'a> {
                 ));
             }
         };
-        self.described(&Listing { value: element, ..*listing }, &filters).await
+        self.list_values(&Listing { value: element, ..*listing }, &filters).await
     }
 
     /// Returns the values that a listing finds, sorted.
-    async fn described(&self, listing: &Listing, filters: &[(&str, &str)]) -> Result<LookupResult> {
-        let items = self.elements(listing, filters, listing.items).await?;
+    async fn list_values(&self, listing: &Listing, filters: &[(&str, &str)]) -> Result<LookupResult> {
+        let items = self.describe_elements(listing, filters, listing.items).await?;
         let mut values: Vec<_> =
             items.into_iter().filter_map(|mut item| item.remove(listing.value)).collect();
         values.sort();
         Ok(LookupResult::List(values))
     }
 
-    async fn elements(
+    /// Calls the listing's EC2 action with these filters, and returns the elements at `path` in the response.
+    async fn describe_elements(
         &self,
         listing: &Listing,
         filters: &[(&str, &str)],

@@ -1,7 +1,8 @@
-//! Asks CloudFormation for the exports and outputs of the stacks that it manages, but only if no record has
-//! the name (requirements E14, E33).
+//! Asks CloudFormation for the exports and outputs of the stacks that it manages, so that a stack of cdkd can import
+//! from them. cdkd asks only if none of its own state records has the name (requirements E14, E33;
+//! `docs/contributing/decisions/references.md#cloudformation-is-asked-last`).
 //!
-//! See `docs/contributing/decisions/references.md#cloudformation-is-asked-last`.
+//! The module also has helpers that other requests to CloudFormation share.
 //!
 //! Source: AWS CloudFormation API Reference, `ListExports` and `DescribeStacks`.
 
@@ -30,7 +31,8 @@ pub(crate) type Exports = BTreeMap<ExportName, String>;
 pub(crate) type Published = BTreeMap<String, String>;
 
 impl RunsBucket {
-    /// Returns a template as a request has it. A long one is written to the runs bucket, under `key`.
+    /// Prepares a template for a request to CloudFormation. A template that is too long for `TemplateBody` is written
+    /// to the runs bucket under `key`, and passed by its URL.
     pub(crate) async fn template_source(&self, key: &str, template: &Value) -> Result<TemplateSource> {
         let template = in_ascii(template);
         if template.len() <= LONGEST_BODY {
@@ -44,7 +46,7 @@ impl RunsBucket {
     }
 }
 
-/// The response of CloudFormation.
+/// The result of a lookup. A refusal, such as a missing permission, is a result and not an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lookup<T> {
     Known(T),
@@ -61,7 +63,7 @@ pub struct CloudFormation {
 }
 
 impl CloudFormation {
-    /// Returns the exports of this account in a region, without those of the stacks with these names.
+    /// Returns the exports of this account in a region, except the exports of the stacks named in `without`.
     ///
     /// Fails only if the request may succeed later. A refusal is a response.
     pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Lookup<Exports>> {

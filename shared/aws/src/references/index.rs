@@ -1,4 +1,8 @@
-//! Reads and changes the [index] of exports.
+//! Reads and writes the [index] of exports in S3: one `exports.json` for each region, which maps each export name to
+//! the stack that exports it.
+//!
+//! A run updates the index after it has saved a state record, and imports use it to find their record. The index is
+//! only a cache, and can be rebuilt from the records at any time.
 
 use std::rc::Rc;
 
@@ -14,10 +18,14 @@ use crate::store::catalog::{CatalogStore, DeletedRecords, RegionReferences};
 use crate::store::state::StateBucket;
 use crate::store::{Condition, Written};
 
-/// Creates an index. Without a record that cannot be read, the index would lack its exports.
+/// Builds an index from the extracts of a region's records. Fails if a record is unreadable, because the index would
+/// lack its exports.
 fn index_of(extracts: &RegionReferences) -> Result<Index> {
-    let records = extracts.iter().map(|(key, record)| Ok((key, record.map_err(Clone::clone)?, None)));
-    Ok(Index::rebuild(&extracts.region, records.collect::<Result<Vec<_>>>()?))
+    let mut records = Vec::new();
+    for (key, record) in extracts.iter() {
+        records.push((key, record.map_err(Clone::clone)?, None));
+    }
+    Ok(Index::rebuild(&extracts.region, records))
 }
 
 /// The index of exports in each region.
@@ -75,13 +83,14 @@ impl IndexStore {
                     }
                     None => (None, Index::new(region)),
                 };
+
                 change(&mut index).await?;
-                let same = match &found {
+                let is_unchanged = match &found {
                     Some(found) => found.says_the_same(&index),
                     // An index without entries is not created. But it does replace one that cannot be parsed.
                     None => body.is_none() && index.names().next().is_none(),
                 };
-                if same {
+                if is_unchanged {
                     return Ok(None);
                 }
                 index.touch(settings::now());
@@ -97,8 +106,8 @@ impl IndexStore {
         index_of(&extracts)
     }
 
-    /// Creates the index of a region anew, without reading records that `references.json` knows, and deletes the old versions
-    /// of both documents.
+    /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents.
+    /// Records that `references.json` has cached are not read again.
     pub async fn correct(&self, region: &Region) -> Result<()> {
         let listed = self.catalog.list().await?.records_in_region(region);
         let known = self.catalog.references(region).await;

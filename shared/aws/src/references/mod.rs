@@ -1,5 +1,9 @@
-//! The reads and writes that `cdkd_core::references` needs: imports are looked up, consumers are searched
-//! for, and the index is updated.
+//! Does the I/O for references between stacks, which [`cdkd_core::references`] decides.
+//!
+//! [`View`] reads the state records of other stacks, and caches them for one step of a run. With it, a run finds the
+//! values that a template imports, and the *consumers* that import from a stack (the *producer*). An *extract* is the
+//! part of a record that is about exports and imports. A *foreign* export belongs to a stack that CloudFormation
+//! manages.
 
 pub(crate) mod account;
 pub mod cloudformation;
@@ -45,8 +49,8 @@ use crate::store::records::Loaded;
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 use crate::{Invocation, settings, system};
 
-/// Carries out the effects with which a handshake looks at other stacks. Everything is read after the run has
-/// written its intent.
+/// Carries out the reads of other stacks that the [handshake](cdkd_core::protocol::handshake) asks for. The run has
+/// already written its intent into its own record by then, so these reads use a fresh [`View`].
 pub struct CatalogEffects<'a> {
     view: View<'a>,
     /// Makes scans run one after the other. They need the same records, and so each record is read only once.
@@ -96,12 +100,12 @@ impl EffectHandler for CatalogEffects<'_> {
 }
 
 /// Adds to the error for a missing export or output why CloudFormation could not be asked for it (requirement E14).
-fn not_asked(error: Error, why: &str) -> Error {
+fn with_cloudformation_refusal(error: Error, why: &str) -> Error {
     tracing::warn!(why, "a missing export or output could not be looked up in CloudFormation");
     error.detail("cloudFormation", why)
 }
 
-/// How often a role is tried that may be new, once a second.
+/// How often a role that may have just been created is tried, once a second.
 const NEW_ROLE_TRIES: u32 = 15;
 
 /// The result of reading a record, which may not exist.
@@ -115,12 +119,14 @@ pub struct View<'a> {
     indexes: RefCell<BTreeMap<Region, Option<Index>>>,
     records: RefCell<BTreeMap<RecordKey, Read>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
+    /// The extracts of stacks whose records are lost, by region.
     missing: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     catalog: OnceCell<StackCatalog>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
     /// The run whose documents keep the exports of CloudFormation. It is `None` if CloudFormation is not
     /// asked.
     fallback: Option<&'a Run>,
+    /// The outputs that the deploy of another account, started by the same command, creates or changes.
     pending: PendingOutputs,
     /// Whether the pending outputs count as not known yet.
     is_before_pending: bool,
@@ -182,7 +188,7 @@ impl<'a> View<'a> {
     ) -> Result<Imported> {
         let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
 
-        let mut recorded = IndexMap::new();
+        let mut not_in_run = IndexMap::new();
         for (name, locations) in &reads.exports {
             match planned_stacks.export(own, name) {
                 Some(Ahead::Value(found)) => {
@@ -192,13 +198,13 @@ impl<'a> View<'a> {
                     imported.later_exports.insert(name.clone(), producer);
                 }
                 None => {
-                    recorded.insert(name, locations);
+                    not_in_run.insert(name, locations);
                 }
             }
         }
 
-        if !recorded.is_empty() {
-            self.import_exports(own, &recorded, dropped, &mut imported).await?;
+        if !not_in_run.is_empty() {
+            self.import_exports(own, &not_in_run, dropped, &mut imported).await?;
         }
 
         self.read_outputs(own, reads, planned_stacks, &mut imported).await?;
@@ -222,7 +228,7 @@ impl<'a> View<'a> {
         };
 
         let mut outputs = Vec::new();
-        let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
+        let mut by_role: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
             let ahead = if read.other_account(account).is_none() {
@@ -238,15 +244,15 @@ impl<'a> View<'a> {
                 (Some(Ahead::After(producer)), _) => {
                     imported.later_outputs.insert(read.clone(), producer);
                 }
-                (None, Some(role)) => through.entry((role, &read.source)).or_default().push(read),
+                (None, Some(role)) => by_role.entry((role, &read.source)).or_default().push(read),
                 (None, None) => outputs.push(read),
             }
         }
 
-        for ((role, source), reads) in through {
+        for ((role, source), reads) in by_role {
             // The role may have been created a moment ago, and IAM takes a while to spread that.
             let mut tries = if reads.iter().any(|read| is_pending(read)) { NEW_ROLE_TRIES } else { 1 };
-            while let Err(error) = self.read_through(own, role, source, &reads, imported).await {
+            while let Err(error) = self.read_with_role(own, role, source, &reads, imported).await {
                 tries -= 1;
                 if tries == 0 || error.code() != Code::AccessDenied {
                     return Err(error);
@@ -290,7 +296,7 @@ impl<'a> View<'a> {
                 None => Err(resolve::no_such_output(source, name, outputs.keys().map(String::as_str))),
             },
             Lookup::Known(None) => Err(missing()),
-            Lookup::Refused(why) => Err(not_asked(missing(), &why)),
+            Lookup::Refused(why) => Err(with_cloudformation_refusal(missing(), &why)),
         }
     }
 
@@ -321,18 +327,19 @@ impl<'a> View<'a> {
             }
 
             let mut error = resolver.not_found(name);
-            if let Some(object_key) = names.get(name).and_then(|locations| locations.first()) {
-                error = error.location(object_key);
+            if let Some(location) = names.get(name).and_then(|locations| locations.first()) {
+                error = error.location(location);
             }
             errors.push(match refused {
-                Some(why) => not_asked(error, why),
+                Some(why) => with_cloudformation_refusal(error, why),
                 None => error,
             });
         }
         Error::all(errors)
     }
 
-    /// Whether a record or CloudFormation has an export. A record that cannot be read may have it, and the import reports that.
+    /// Whether a record or CloudFormation has an export. An unreadable record is assumed to have it, so that the import
+    /// then reports the unreadable record.
     pub async fn has_export(&self, region: &Region, name: &ExportName) -> Result<bool> {
         let records = self.extracts_of(region).await?;
         if records.iter().any(|(_, record)| record.map_or(true, |record| record.exports.contains_key(name))) {
@@ -383,7 +390,7 @@ impl<'a> View<'a> {
 
     /// Reads outputs of one stack with the credentials of a role: from its record, or from CloudFormation if the role finds none
     /// (requirement G3).
-    async fn read_through(
+    async fn read_with_role(
         &self,
         own: &RecordKey,
         role: &RoleArn,
@@ -394,8 +401,8 @@ impl<'a> View<'a> {
         let Some(first) = reads.first() else { return Ok(()) };
         let is_in_other_account = first.other_account(self.invocation.settings.account.as_str()).is_some();
 
-        let there = self.invocation.through(role).await?;
-        let loaded = there
+        let as_role = self.invocation.through(role).await?;
+        let loaded = as_role
             .state
             .other_records()
             .read(source)
@@ -407,7 +414,7 @@ impl<'a> View<'a> {
             loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
         if has_no_record
             && self.fallback.is_some()
-            && let Lookup::Known(Some(outputs)) = there.cloudformation.outputs(source).await?
+            && let Lookup::Known(Some(outputs)) = as_role.cloudformation.outputs(source).await?
         {
             for &read in reads {
                 let Some(value) = outputs.get(&read.output) else {
@@ -478,7 +485,7 @@ impl<'a> View<'a> {
 
     /// Searches the records of the region for exports that were not found through the index. Corrects the
     /// index, or creates it.
-    async fn scan_exports(&self, own: &RecordKey, indexed: bool, resolver: &mut Resolver) -> Result<()> {
+    async fn scan_exports(&self, own: &RecordKey, has_index: bool, resolver: &mut Resolver) -> Result<()> {
         let records = self.extracts_of(&own.region).await?;
         resolver.scan(records.iter())?;
 
@@ -493,7 +500,7 @@ impl<'a> View<'a> {
 
         let readable = || records.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
         // If there is no index, it is created. If another writer creates it first, that one is corrected.
-        if !indexed && self.invocation.index.make(Index::rebuild(&own.region, readable())).await {
+        if !has_index && self.invocation.index.make(Index::rebuild(&own.region, readable())).await {
             return Ok(());
         }
 
@@ -501,7 +508,7 @@ impl<'a> View<'a> {
             .invocation
             .index
             .change(&own.region, async |index| {
-                if !indexed && index.names().next().is_none() {
+                if !has_index && index.names().next().is_none() {
                     *index = Index::rebuild(&own.region, readable());
                 }
                 for (name, entry) in &patches {
@@ -534,7 +541,7 @@ impl<'a> View<'a> {
             keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
         let read = self.invocation.state.other_records().load(missing.into_iter().collect()).await;
         for (key, read) in read {
-            self.remember(key, read).await;
+            self.cache_record(key, read).await;
         }
     }
 
@@ -542,11 +549,12 @@ impl<'a> View<'a> {
         if let Some(known) = self.records.borrow().get(key) {
             return Rc::clone(known);
         }
-        self.remember(key.clone(), self.invocation.state.other_records().read(key).await).await
+        self.cache_record(key.clone(), self.invocation.state.other_records().read(key).await).await
     }
 
-    /// An older record may name resources that its stack has given up, so it gives no values.
-    async fn remember(&self, key: RecordKey, read: Result<Option<Loaded>>) -> Read {
+    /// Caches the result of reading a record. A record that somebody has replaced with an older version becomes an
+    /// error, because its values may refer to resources that the stack no longer has.
+    async fn cache_record(&self, key: RecordKey, read: Result<Option<Loaded>>) -> Read {
         let read = Rc::new(Box::pin(self.invocation.state.lost_records().unless_replaced(&key, read)).await);
         self.records.borrow_mut().insert(key, Rc::clone(&read));
         read
@@ -574,9 +582,9 @@ impl<'a> View<'a> {
     /// Returns what all records say about references, with one element for each region.
     pub async fn all_extracts(&self) -> Result<Vec<Rc<RegionReferences>>> {
         let all = self.catalog().await?.regions().into_iter().map(|region| async move {
-            let new = !self.extracts.borrow().contains_key(region);
+            let is_first_use = !self.extracts.borrow().contains_key(region);
             let extracts = self.extracts_of(region).await?;
-            if new {
+            if is_first_use {
                 self.invocation.catalog.remember_extracts(&extracts).await;
             }
             Ok(extracts)
@@ -653,7 +661,8 @@ impl<'a> View<'a> {
         Ok(records)
     }
 
-    /// Returns what the missing records of a region have said about references. Their stacks are still live.
+    /// Returns the extracts of the region's records that somebody has deleted, from their last versions. These stacks
+    /// are still deployed, so their imports still count.
     pub fn missing_extracts<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
             if let Some(known) = self.missing.borrow().get(region) {

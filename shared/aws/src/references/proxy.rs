@@ -1,4 +1,6 @@
-//! Changes the [proxy stack](cdkd_core::references::proxy) of a stack, with the role `cdkd-exec`.
+//! Creates, updates and deletes the [proxy stack](cdkd_core::references::proxy) of a stack: a small CloudFormation
+//! stack of the same name that mirrors its exports and imports, so that stacks in CloudFormation and cdkd can import
+//! from each other. The requests use the execution role `cdkd-exec`.
 //!
 //! Source: AWS CloudFormation API Reference, and User Guide, "Get exported outputs from a deployed CloudFormation stack".
 
@@ -27,7 +29,7 @@ pub struct ProxyStack<'s> {
 }
 
 /// A proxy stack on which CloudFormation has no operation in progress.
-struct Found {
+struct IdleProxy {
     description: Value,
     content: Proxy,
     unadopted: UnadoptedResources,
@@ -65,7 +67,7 @@ impl ProxyStack<'_> {
     }
 
     /// Waits until CloudFormation does nothing to the stack, and reads it. Returns `None` if there is none.
-    async fn find(&self) -> Result<Option<Found>> {
+    async fn find(&self) -> Result<Option<IdleProxy>> {
         let Session { invocation, key, .. } = self.session;
         let state = self.driver().wait_while(|| !invocation.left(self.margin).is_zero()).await;
         let description = match state.map_err(|failure| self.failed(failure, "describe"))? {
@@ -91,7 +93,7 @@ impl ProxyStack<'_> {
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
             return Err(not_a_proxy(key));
         }
-        Ok(Some(Found {
+        Ok(Some(IdleProxy {
             description,
             content: Proxy::from_template(&template),
             unadopted: UnadoptedResources::from_template(&template),
@@ -103,40 +105,46 @@ impl ProxyStack<'_> {
         self.find().await.map(drop)
     }
 
-    /// Gives the proxy stack the content that `change` makes of the present one. That may create or delete it. Returns its
-    /// outputs as `DescribeStacks` lists them.
+    /// Applies `change` to the content of the proxy stack, which may create or delete the stack. Returns its outputs as
+    /// `DescribeStacks` lists them.
     ///
     /// Fails with `StackHasActiveImportsError` if that changes or removes an export in use.
     pub async fn change(&self, change: &dyn Fn(&Proxy) -> Proxy) -> Result<Value> {
         let Session { invocation, key, .. } = self.session;
+
+        // The first round sends the request, and the next round checks its result.
         let mut was_sent = false;
         loop {
             let found = self.find().await?;
-            let is_broken =
+            let has_failed_to_create =
                 found.as_ref().is_some_and(|proxy| proxy.description["StackStatus"] == NOT_CREATED);
             let present = match &found {
-                Some(proxy) if !is_broken => proxy.content.clone(),
+                Some(proxy) if !has_failed_to_create => proxy.content.clone(),
                 _ => Proxy::default(),
             };
+
             let next = change(&present);
-            if next == present && !is_broken {
+            if next == present && !has_failed_to_create {
                 return Ok(found.map(|mut proxy| proxy.description["Outputs"].take()).unwrap_or_default());
             }
-            // After a failure, this also finds a stack that has begun to import in the meantime.
+
+            // After a failed update, this also finds a stack that has begun to import an export in the meantime.
             proxy::refuse(key, &invocation.cloudformation.importers(key, present.touched_by(&next)).await?)?;
             if was_sent {
                 let message = format!(
                     "CloudFormation could not change the proxy stack of {key}, which mirrors its exports and imports: {}",
-                    self.reason().await
+                    self.failure_reason().await
                 );
-                if is_broken {
+                if has_failed_to_create {
                     // The next run tries again if this fails.
                     let _deleted = self.driver().delete().await;
                 }
                 return Err(Error::new(Code::ProvisioningFailed, message));
             }
+
             let unadopted = found.as_ref().map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
-            let sent = match (found, is_broken || next.is_empty() && unadopted.is_empty()) {
+            let must_delete = has_failed_to_create || next.is_empty() && unadopted.is_empty();
+            let sent = match (found, must_delete) {
                 (Some(_), true) => self.driver().delete().await,
                 (Some(_), false) => {
                     self.driver().update_template(self.template(&next, &unadopted).await?).await
@@ -154,11 +162,14 @@ impl ProxyStack<'_> {
                 Err(failure) if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy => {
                     continue;
                 }
-                Err(failure) if !may_be_repeated(&failure) => return Err(self.failed(failure, "change")),
+                Err(failure) if !may_be_caused_by_retry(&failure) => {
+                    return Err(self.failed(failure, "change"));
+                }
                 Ok(()) | Err(_) => {}
             }
-            // A stack that could not be created earlier is deleted first.
-            was_sent = !is_broken || self.find().await?.is_some();
+
+            // If this round has only deleted a stack that had failed to create, the create is still to be sent.
+            was_sent = !has_failed_to_create || self.find().await?.is_some();
         }
     }
 
@@ -170,15 +181,16 @@ impl ProxyStack<'_> {
     }
 
     /// Returns why the last operation has failed.
-    async fn reason(&self) -> String {
+    async fn failure_reason(&self) -> String {
         let Session { invocation, key, .. } = self.session;
         let reason = last_failure(&invocation.aws, &key.region, key.stack.as_str(), None).await;
         reason.unwrap_or_else(|| "CloudFormation gives no reason".to_owned())
     }
 }
 
-/// Whether CloudFormation may have refused a request only because an earlier try has arrived. The stack then shows the outcome.
-fn may_be_repeated(failure: &Failure) -> bool {
+/// Whether CloudFormation may have refused a request only because an earlier try of it has arrived. The state of the
+/// stack then shows the outcome.
+fn may_be_caused_by_retry(failure: &Failure) -> bool {
     failure.code == "AlreadyExistsException"
         || failure.stack_message() == StackMessage::Busy
         || failure.stack_message() == StackMessage::NoUpdates

@@ -1,4 +1,5 @@
-//! Finds out why the last operation on a stack of CloudFormation has failed.
+//! Finds out from the stack events why the last operation on a CloudFormation stack has failed. cdkd puts the reason
+//! into its own error, for example when it cannot update a proxy stack.
 
 use cdkd_core::name::Region;
 use cdkd_core::protocol::stack_events::{StackEvent, StackOperation, failures};
@@ -8,7 +9,8 @@ use serde_json::json;
 
 use crate::Aws;
 
-/// Returns the reason, unless CloudFormation gives none. With a `logical_id`, the failures of other resources do not count.
+/// Returns the reason for the failure, or `None` if CloudFormation gives none. With a `logical_id`, failures of other
+/// resources are ignored.
 pub(crate) async fn last_failure(
     aws: &Aws,
     region: &Region,

@@ -1,4 +1,5 @@
-//! Reads records of this or another account with the credentials of a role (requirements G3, G4, G8, G10, G11).
+//! Assumes the role that an `Fn::GetStackOutput` names in `RoleArn`, in order to read the state record of a stack,
+//! usually in another account (requirements G3, G4, G8, G10, G11).
 //!
 //! `docs/contributing/decisions/references.md#each-process-assumes-a-reader-role-itself` says why the invocations of a run do not share
 //! the credentials. Source: AWS Security Token Service API Reference, `AssumeRole`.
@@ -36,27 +37,28 @@ impl Invocation {
     ///
     /// Fails with `AccessDenied`, which says what trust or permission is missing.
     pub(crate) async fn through(&self, role: &RoleArn) -> Result<Self> {
-        let known = self.aws.roles.borrow().get(role).cloned();
-        let assumed = if let Some(known) = known.filter(|known| known.until > settings::now()) {
-            known
+        let cached = self.aws.roles.borrow().get(role).cloned();
+        let assumed = if let Some(cached) = cached.filter(|cached| cached.until > settings::now()) {
+            cached
         } else {
             let assumed = self.assume(role).await?;
             self.aws.roles.borrow_mut().insert(role.clone(), assumed.clone());
             assumed
         };
         let account = role.account();
-        let own = account == self.settings.account;
+        let is_same_account = account == self.settings.account;
         let settings = Settings {
-            state_bucket: if own {
+            state_bucket: if is_same_account {
                 self.settings.state_bucket.clone()
             } else {
                 format!("cdkd-state-{account}")
             },
-            prefix: if own { self.settings.prefix.clone() } else { "cdkd".to_owned() },
+            prefix: if is_same_account { self.settings.prefix.clone() } else { "cdkd".to_owned() },
             account,
             exec_role: None,
             ..(*self.settings).clone()
         };
+
         let config: SdkConfig = self
             .aws
             .config
@@ -86,6 +88,7 @@ impl Invocation {
             .duration_seconds(SECONDS)
             .send()
             .await;
+
         let response = response.map_err(|error| {
             let failure = Failure::from_sdk(&error);
             if !matches!(failure.status, Some(400..=499)) || failure.throttled() {
@@ -102,6 +105,7 @@ impl Invocation {
             )
             .detail("role", role.as_str())
         })?;
+
         let credentials = response.credentials.map(|issued| {
             Credentials::new(
                 issued.access_key_id,

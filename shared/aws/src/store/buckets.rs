@@ -1,5 +1,6 @@
-//! Buckets that cdkd creates. They are encrypted, private, and closed to other accounts and to requests without TLS. The state bucket also
-//! has versioning and sends its events to EventBridge. Asset buckets have neither.
+//! Creates, configures, describes and deletes cdkd's own S3 buckets: for state, for assets, and for the responses of
+//! custom resources. All are encrypted, private, and closed to other accounts and to requests without TLS. Only the
+//! state bucket has versioning and sends its events to EventBridge.
 //!
 //! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why assets are not in the state bucket.
 
@@ -140,7 +141,7 @@ impl<'a> Bucket<'a> {
     ///
     /// Fails with `BucketUnavailable` if another account owns the name. Such a bucket is never used.
     pub async fn ensure(&self, force: bool) -> Result<Ensured> {
-        let created = !self.exists().await? && self.make().await?;
+        let created = !self.exists().await? && self.create().await?;
         let mut tries = 0;
         loop {
             match self.configure(created, force).await {
@@ -151,7 +152,10 @@ impl<'a> Bucket<'a> {
                     tries += 1;
                     system::sleep(Duration::from_secs(1)).await;
                 }
-                configured => return configured.map(|any| Ensured { created, configured: any && !created }),
+                configured => {
+                    return configured
+                        .map(|has_written| Ensured { created, configured: has_written && !created });
+                }
             }
         }
     }
@@ -161,32 +165,38 @@ impl<'a> Bucket<'a> {
         if is_new && self.purpose == Purpose::Assets {
             self.tag().await?;
         }
+
         // Service control policies often deny the calls for the settings that S3 gives a new bucket by itself.
-        let missing = if force { self.all() } else { self.missing().await? };
-        // This comes first, so that a bucket with all other settings has it too.
+        let missing = if force { self.wanted_settings() } else { self.missing_settings().await? };
+
+        // The lifecycle rule is written first. A later run that finds all other settings can then assume that it
+        // exists.
         if self.purpose == Purpose::Responses && !missing.is_empty() {
-            self.expire().await?;
+            self.expire_after_a_day().await?;
         }
-        // A bucket that has had versions keeps them all. `force` does not say whether it has.
+
+        // Old versions expire only if cdkd enables versioning for the first time. With `force`, the settings were not
+        // read, so that is certain only for a new bucket.
         if missing.contains(&Setting::Versioning) && (is_new || !force) {
             self.expire_old_versions().await?;
         }
+
         for setting in &missing {
             match setting {
                 Setting::Access => self.block_access().await?,
-                Setting::Versioning => self.version().await?,
+                Setting::Versioning => self.enable_versioning().await?,
                 Setting::Encryption => self.encrypt().await?,
                 Setting::Policy(policy) => self.set_policy(policy).await?,
             }
         }
         if self.purpose == Purpose::State {
-            self.notify().await?;
+            self.enable_event_bridge().await?;
         }
         Ok(!missing.is_empty())
     }
 
     /// Lets S3 delete every object after a day.
-    async fn expire(&self) -> Result<()> {
+    async fn expire_after_a_day(&self) -> Result<()> {
         let after_a_day = LifecycleExpiration::builder().days(1).build();
 
         self.set_lifecycle(LifecycleRule::builder().id("answers").expiration(after_a_day)).await
@@ -224,7 +234,7 @@ impl<'a> Bucket<'a> {
 
     /// Makes this the only lifecycle rule of the bucket, for all objects.
     async fn set_lifecycle(&self, rule: LifecycleRuleBuilder) -> Result<()> {
-        let refused = |error| {
+        let build_error = |error| {
             Error::new(
                 Code::InternalError,
                 format!("cdkd could not build the lifecycle rule for one of its buckets: {error}"),
@@ -232,15 +242,15 @@ impl<'a> Bucket<'a> {
         };
         let rule =
             rule.status(ExpirationStatus::Enabled).filter(LifecycleRuleFilter::builder().prefix("").build());
-        let rules = BucketLifecycleConfiguration::builder().rules(rule.build().map_err(refused)?);
+        let rules = BucketLifecycleConfiguration::builder().rules(rule.build().map_err(build_error)?);
 
         let request = self.s3.put_bucket_lifecycle_configuration().bucket(self.name);
-        let request = request.lifecycle_configuration(rules.build().map_err(refused)?);
+        let request = request.lifecycle_configuration(rules.build().map_err(build_error)?);
         self.check(request.expected_bucket_owner(self.account).send().await, "set the lifecycle rules of")
             .map(drop)
     }
 
-    fn all(&self) -> Vec<Setting> {
+    fn wanted_settings(&self) -> Vec<Setting> {
         let versioning = (self.purpose == Purpose::State).then_some(Setting::Versioning);
         [Setting::Access, Setting::Encryption, Setting::Policy(self.policy())]
             .into_iter()
@@ -248,9 +258,9 @@ impl<'a> Bucket<'a> {
             .collect()
     }
 
-    async fn missing(&self) -> Result<Vec<Setting>> {
+    async fn missing_settings(&self) -> Result<Vec<Setting>> {
         let found = self.settings().await?;
-        let mut missing = self.all();
+        let mut missing = self.wanted_settings();
         missing.retain(|setting| match setting {
             Setting::Access => found.access.is_none(),
             Setting::Versioning => found.versioning.is_none(),
@@ -276,7 +286,7 @@ impl<'a> Bucket<'a> {
         self.check(response, "block public access to").map(drop)
     }
 
-    async fn version(&self) -> Result<()> {
+    async fn enable_versioning(&self) -> Result<()> {
         let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
         let request = self.s3.put_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
         self.check(request.versioning_configuration(enabled).send().await, "enable versioning for").map(drop)
@@ -297,9 +307,9 @@ impl<'a> Bucket<'a> {
         let failure = Failure::from_sdk(&error);
         match failure.status {
             Some(404) => Ok(false),
-            Some(403) => Err(self.foreign()),
+            Some(403) => Err(self.owned_by_other_account()),
             // A bucket with this name exists in another region.
-            Some(301) => Err(self.elsewhere()),
+            Some(301) => Err(self.in_other_region()),
             _ => Err(self.failed(failure, "look for")),
         }
     }
@@ -312,34 +322,35 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    async fn make(&self) -> Result<bool> {
+    /// Creates the bucket. Returns `false` if this account already has it.
+    async fn create(&self) -> Result<bool> {
         let mut request = self.s3.create_bucket().bucket(self.name);
         // us-east-1 is the only region that S3 does not accept as a location constraint.
         if self.region.as_str() != "us-east-1" {
-            let place = BucketLocationConstraint::from(self.region.as_str());
+            let constraint = BucketLocationConstraint::from(self.region.as_str());
             request = request.create_bucket_configuration(
-                CreateBucketConfiguration::builder().location_constraint(place).build(),
+                CreateBucketConfiguration::builder().location_constraint(constraint).build(),
             );
         }
         let Err(error) = request.send().await else { return Ok(true) };
         match Failure::from_sdk(&error) {
             failure if failure.code == "BucketAlreadyOwnedByYou" => Ok(false),
-            failure if failure.code == "BucketAlreadyExists" => Err(self.foreign()),
+            failure if failure.code == "BucketAlreadyExists" => Err(self.owned_by_other_account()),
             failure => Err(self.failed(failure, "create")),
         }
     }
 
     /// Tags the bucket as created by cdkd, because nothing else about it says so.
     async fn tag(&self) -> Result<()> {
-        let refused = |error| {
+        let build_error = |error| {
             Error::new(
                 Code::InternalError,
                 format!("cdkd could not build the tag for its asset bucket: {error}"),
             )
         };
         let (key, value) = MADE_BY;
-        let tag = Tag::builder().key(key).value(value).build().map_err(refused)?;
-        let tagging = Tagging::builder().tag_set(tag).build().map_err(refused)?;
+        let tag = Tag::builder().key(key).value(value).build().map_err(build_error)?;
+        let tagging = Tagging::builder().tag_set(tag).build().map_err(build_error)?;
         let request = self.s3.put_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account);
         self.check(request.tagging(tagging).send().await, "tag").map(drop)
     }
@@ -354,7 +365,7 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    fn foreign(&self) -> Error {
+    fn owned_by_other_account(&self) -> Error {
         let hint = match self.purpose {
             Purpose::State => {
                 "install cdkd with another name for the state bucket (parameter `StateBucket`)".to_owned()
@@ -374,7 +385,7 @@ impl<'a> Bucket<'a> {
             .detail("bucket", self.name)
     }
 
-    fn elsewhere(&self) -> Error {
+    fn in_other_region(&self) -> Error {
         Error::new(
             Code::BucketUnavailable,
             format!("{} is in another region than {}", self.title(), self.region),
@@ -384,7 +395,7 @@ impl<'a> Bucket<'a> {
     }
 
     async fn encrypt(&self) -> Result<()> {
-        let refused = |error| {
+        let build_error = |error| {
             Error::new(
                 Code::InternalError,
                 format!("cdkd could not build the encryption setting for one of its buckets: {error}"),
@@ -394,13 +405,13 @@ impl<'a> Bucket<'a> {
             .sse_algorithm(self.key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms))
             .set_kms_master_key_id(self.key.map(str::to_owned))
             .build()
-            .map_err(refused)?;
+            .map_err(build_error)?;
         let rule = ServerSideEncryptionRule::builder()
             .apply_server_side_encryption_by_default(default)
             .bucket_key_enabled(true)
             .build();
         let configuration =
-            ServerSideEncryptionConfiguration::builder().rules(rule).build().map_err(refused)?;
+            ServerSideEncryptionConfiguration::builder().rules(rule).build().map_err(build_error)?;
         let request = self.s3.put_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
         let response = request.server_side_encryption_configuration(configuration).send().await;
         self.check(response, "encrypt").map(drop)
@@ -415,7 +426,7 @@ impl<'a> Bucket<'a> {
     }
 
     /// Switches EventBridge on and leaves other notifications as they are.
-    async fn notify(&self) -> Result<()> {
+    async fn enable_event_bridge(&self) -> Result<()> {
         let known = self.notifications().await?;
         if known.event_bridge_configuration.is_some() {
             return Ok(());
@@ -485,7 +496,7 @@ impl<'a> Bucket<'a> {
         let location = self.check(request.send().await, "read the region of")?;
         let events = self.notifications().await?;
         let found = self.settings().await?;
-        let region = location.location_constraint.map(|place| place.as_str().to_owned());
+        let region = location.location_constraint.map(|constraint| constraint.as_str().to_owned());
         Ok(Some(json!({
             "region": region.filter(|region| !region.is_empty()).unwrap_or_else(|| "us-east-1".to_owned()),
             "versioning": found.versioning,
@@ -497,32 +508,30 @@ impl<'a> Bucket<'a> {
         })))
     }
 
-    /// Deletes all versions of all objects for as long as `go_on` returns true. Returns whether the bucket is
+    /// Deletes all versions of all objects for as long as `should_continue` returns true. Returns whether the bucket is
     /// empty.
-    pub async fn empty(&self, go_on: impl Fn() -> bool) -> Result<bool> {
-        while go_on() {
+    pub async fn empty(&self, should_continue: impl Fn() -> bool) -> Result<bool> {
+        while should_continue() {
             let request =
                 self.s3.list_object_versions().bucket(self.name).expected_bucket_owner(self.account);
             let page = self.check(request.send().await, "list the objects of")?;
-            let versions = page
-                .versions
-                .unwrap_or_default()
-                .into_iter()
-                .map(|version| (version.key, version.version_id));
-            let markers = page
-                .delete_markers
-                .unwrap_or_default()
-                .into_iter()
-                .map(|marker| (marker.key, marker.version_id));
+
+            let mut versions = Vec::new();
+            for version in page.versions.unwrap_or_default() {
+                versions.push((version.key, version.version_id));
+            }
+            for marker in page.delete_markers.unwrap_or_default() {
+                versions.push((marker.key, marker.version_id));
+            }
+
             let objects: Vec<ObjectIdentifier> = versions
-                .chain(markers)
-                .filter_map(|(key, version)| {
-                    ObjectIdentifier::builder().key(key?).set_version_id(version).build().ok()
-                })
+                .into_iter()
+                .filter_map(|(key, id)| ObjectIdentifier::builder().key(key?).set_version_id(id).build().ok())
                 .collect();
             if objects.is_empty() {
                 return Ok(true);
             }
+
             let delete = Delete::builder().set_objects(Some(objects)).quiet(true).build();
             let delete = delete.map_err(|error| {
                 Error::new(
@@ -534,10 +543,10 @@ impl<'a> Bucket<'a> {
             let response = self.check(request.delete(delete).send().await, "empty")?;
             if let Some(error) = response.errors.unwrap_or_default().into_iter().next() {
                 let key = error.key.unwrap_or_default();
-                let said = error.message.unwrap_or_default();
+                let reason = error.message.unwrap_or_default();
                 return Err(Error::new(
                     Code::ProvisioningFailed,
-                    format!("`{key}` of {} could not be deleted: {said}", self.title()),
+                    format!("`{key}` of {} could not be deleted: {reason}", self.title()),
 ).hint("remove what protects the object, such as a bucket policy or an object lock, and run the command again")
                 .detail("bucket", self.name)
                 .detail("awsCode", error.code.unwrap_or_default()));

@@ -1,5 +1,8 @@
-//! Lists all stacks that have a record under the prefix, and maintains the documents that are derived from
-//! these records.
+//! Lists all stacks in the state bucket, and reads the exports and imports of all of them for a scan.
+//!
+//! A scan needs only an *extract* of each state record ([`RecordReferences`]). Each region caches these in
+//! `references.json`, with the `ETag` of each record. So this module reads only the records that have changed since,
+//! and keeps that cache up to date.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -37,8 +40,8 @@ pub struct StackCatalog {
     pub locks: Vec<(RecordKey, String)>,
 }
 
-/// The key of a record, its `ETag`, and what it says about references. There is no `ETag` if the record is
-/// where version 1 stored it, or if it could not be read.
+/// The key of a record, its `ETag` and its extract. There is no `ETag` if the record could not be read, or is at the
+/// old location of format version 1.
 pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
 
 /// The records that no longer exist.
@@ -107,13 +110,16 @@ impl CatalogStore {
         Box::pin(async move {
             let prefix = format!("{}/", self.settings.prefix);
             let mut catalog = StackCatalog::default();
-            let mut first_version = Vec::new();
+            let mut legacy_records = Vec::new();
             for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
                 let Some(rest) = object.key.strip_prefix(&prefix) else { continue };
+
+                // Format version 1 stored `{stack}/state.json`. Later versions store `{stack}/{region}/state.json`.
                 if let Some(stack) = rest.strip_suffix("/state.json").filter(|stack| !stack.contains('/')) {
-                    first_version.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
+                    legacy_records.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
                     continue;
                 }
+
                 let mut parts = rest.split('/');
                 let (Some(stack), Some(region), Some(document), None) =
                     (parts.next(), parts.next(), parts.next(), parts.next())
@@ -127,7 +133,8 @@ impl CatalogStore {
                     _ => {}
                 }
             }
-            for (stack, etag) in first_version {
+
+            for (stack, etag) in legacy_records {
                 // Only the record itself says in which region its stack is.
                 let Some(region) = self.state.records().region_of_first_version(&stack).await? else {
                     continue;
@@ -165,6 +172,7 @@ impl CatalogStore {
             let etag = references.as_ref().map(|object| object.etag.clone());
             let known = references.and_then(|object| References::parse(&object.body, region));
             let mut known = known.unwrap_or_default();
+
             let mut extracts = Vec::with_capacity(listed.len());
             let mut missing = Vec::new();
             for (key, etag) in listed {
@@ -173,6 +181,7 @@ impl CatalogStore {
                     None => missing.push(key),
                 }
             }
+
             let read = missing.len();
             extracts.extend(self.read_extracts(missing).await);
             extracts.sort_by(|(a, ..), (b, ..)| a.cmp(b));
@@ -191,20 +200,21 @@ impl CatalogStore {
                     (key, read)
                 });
                 let mut reads = futures::stream::iter(reads).buffer_unordered(in_flight);
-                let mut busy = Vec::new();
+                let mut to_retry = Vec::new();
                 while let Some((key, read)) = reads.next().await {
                     match read {
                         Ok(None) => {}
                         Ok(Some((etag, extract))) => found.push((key, etag, Ok(extract))),
-                        Err(error) if error.kind() == Kind::Retryable && round < ROUNDS => busy.push(key),
+                        Err(error) if error.kind() == Kind::Retryable && round < ROUNDS => to_retry.push(key),
                         Err(error) => found.push((key, None, Err(error))),
                     }
                 }
                 drop(reads);
-                if busy.is_empty() {
+
+                if to_retry.is_empty() {
                     break;
                 }
-                keys = busy;
+                keys = to_retry;
                 in_flight = (in_flight / 4).max(1);
                 system::sleep(settings::jitter(backoff_from(PAUSE, round))).await;
             }
@@ -212,8 +222,8 @@ impl CatalogStore {
         })
     }
 
-    /// Reads what a record says about references, with its `ETag`. If somebody has put another record in its place, the one that
-    /// cdkd has written last counts, because that says what is deployed. There is no `ETag` then.
+    /// Reads the extract of a record, with its `ETag`. If somebody has overwritten the record, the extract comes from
+    /// the version that cdkd wrote last, because that version describes what is deployed. There is no `ETag` then.
     async fn read_extract(&self, key: &RecordKey) -> Result<Option<(Option<String>, RecordReferences)>> {
         let loaded = match self.state.other_records().read(key).await {
             Ok(Some(loaded)) => loaded,
@@ -227,7 +237,7 @@ impl CatalogStore {
         Ok(Some(match Box::pin(self.state.lost_records().replaced_record(key)).await {
             Ok(Some(last_written)) => (None, RecordReferences::from_record(&last_written)),
             Ok(None) => (loaded.etag, RecordReferences::from_record(&loaded.record)),
-            // The functions that only select stacks may not list versions.
+            // The Lambda functions that only select stacks have no permission to list versions.
             Err(error) if error.code() == Code::BucketUnavailable => {
                 (None, RecordReferences::from_record(&loaded.record))
             }
@@ -235,15 +245,15 @@ impl CatalogStore {
         }))
     }
 
-    /// Updates `references.json` with records that were read, and removes those that are gone. Returns what it then says.
+    /// Updates `references.json` with the records that were read, and removes the deleted ones. Returns its new
+    /// content.
     ///
-    /// Each entry has the `ETag` of the record from which it was made. So an entry that is older than the
-    /// record misleads nobody.
+    /// An outdated entry does no harm, because its `ETag` no longer matches the record.
     pub async fn change_references(
         &self,
         region: &Region,
         read: &[Read],
-        gone: DeletedRecords<'_>,
+        deleted: DeletedRecords<'_>,
     ) -> Result<References> {
         let object_key = extract::object_key(&self.settings.prefix, region);
         let mut known = References::default();
@@ -259,7 +269,8 @@ impl CatalogStore {
                         _ => references.remove(&key.stack),
                     };
                 }
-                match gone {
+
+                match deleted {
                     DeletedRecords::These(keys) => {
                         for key in keys {
                             changed |= references.remove(&key.stack);
@@ -269,6 +280,7 @@ impl CatalogStore {
                         changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
                     }
                 }
+
                 let body = changed.then(|| references.to_bytes(region, settings::now()));
                 known = references;
                 Ok(body)

@@ -1,4 +1,8 @@
-//! Reads how far the producers of a stack are that [starts early](cdkd_core::run::early).
+//! Reads the documents that a new stack needs in order to [start early](cdkd_core::run::early).
+//!
+//! Such a stack creates some of its resources while the stacks that it depends on, its *producers*, are still being
+//! deployed. It works in rounds. Before each round, it reads whether each producer has ended, and which values the
+//! producer can already offer.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +18,7 @@ use super::run::RunDocuments;
 use crate::tasks::{UNLIMITED, try_concurrently};
 
 impl RunDocuments<'_> {
-    /// Reads the statuses of these stacks, unless they are known to have succeeded.
+    /// Updates the status of each producer in `keys`, unless that producer is already known to have succeeded.
     pub fn update_producers<'f>(
         &'f self,
         producers: &'f mut Producers,
@@ -30,6 +34,8 @@ impl RunDocuments<'_> {
         })
     }
 
+    /// Reads the signal that a producer writes when its deploy ends, and with `needs_values` also the values that it
+    /// offers.
     async fn producer_status(&self, key: &RecordKey, needs_values: bool) -> Result<ProducerStatus> {
         let name = Phase::Deploy.name::<Signal>();
         let values = async { if needs_values { self.own_of::<EarlyValues>(key).await } else { Ok(None) } };
@@ -43,7 +49,7 @@ impl RunDocuments<'_> {
         })
     }
 
-    /// Reads the plan of the last round that a stack has had.
+    /// Reads the plan of a stack's latest round.
     pub async fn early_plan(&self, stack: &StackRef) -> Result<EarlyPlan> {
         self.read_named(stack, &EarlyPlan::name(EarlyPlan::count(stack).saturating_sub(1))).await
     }

@@ -1,4 +1,10 @@
-//! Carries out the effects with which an invocation enters a stack: those on lock and journal, and those on the records.
+//! Does the S3 requests with which a Lambda invocation *enters* a stack, before it may work on that stack.
+//! [`Session`](super::stack::Session) calls this module, and the state machines [`Enter`] and [`TakeOver`] decide the
+//! steps.
+//!
+//! The invocation checks that its run has the lock. It then writes a *fence*: a journal entry that says until when the
+//! invocation may work. It waits for the fences of earlier invocations to end, and reads the state records. Nothing
+//! renews the fence during these steps, so each access to the records has a time limit.
 
 use std::cell::Cell;
 
@@ -6,6 +12,7 @@ use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::fence::{Enter, Entered, Lease, TakeOver};
 use cdkd_core::protocol::journal::Entry;
+use cdkd_core::protocol::lock::Taken;
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::timestamp::Timestamp;
@@ -16,51 +23,63 @@ use crate::store::journal::{before, read_journal_with_hint};
 use crate::store::protocol::{EffectHandler, LockAndJournal, drive, unknown};
 use crate::store::stack_records::StackRecordStore;
 
-/// What an invocation knows after it has entered a stack, and the records if it could read them.
-pub(super) type Inside = (Entered, Option<StackRecordStore>);
+/// What an invocation knows after it has entered a stack.
+pub(super) struct EnteredStack {
+    pub entered: Entered,
+    /// The state records, if they were read in time.
+    pub records: Option<StackRecordStore>,
+}
 
-/// Enters a stack as [`Enter`] does. `hint` is the number that the next object of the journal probably has.
-pub(super) async fn enter(invocation: &Invocation, lease: &Lease, hint: Option<u64>) -> Result<Inside> {
-    // Nothing renews the fence here. So a slow read of the records is given up early, and repeated later under the lease.
-    let effects = Effects::new(invocation, lease, hint, |lease, until| lease.renewal_due(until).min(until));
+/// Enters a stack on which the run has worked before. `journal_hint` is the number that the next object of the journal
+/// probably has.
+pub(super) async fn enter(
+    invocation: &Invocation,
+    lease: &Lease,
+    journal_hint: Option<u64>,
+) -> Result<EnteredStack> {
+    let effects = Effects::new(invocation, lease, Mode::Enter, journal_hint);
     let entered = drive(&effects, Enter::new(lease.clone())).await?;
-    Ok((entered, effects.into_records()))
+    Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
-/// Enters a stack as [`TakeOver`] does. A lost record is refused before it is written, which would make it the latest one.
-pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, over: bool) -> Result<Inside> {
-    let effects = Effects { checks_records: true, ..Effects::new(invocation, lease, None, |_, until| until) };
-    let entered = drive(&effects, TakeOver::new(lease.clone(), over)).await?;
-    Ok((entered, effects.into_records()))
+/// Enters a stack for the first time after the run has `taken` its lock.
+pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
+    let effects = Effects::new(invocation, lease, Mode::TakeOver, None);
+    let entered = drive(&effects, TakeOver::new(lease.clone(), taken.over)).await?;
+    Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
+#[derive(Clone, Copy)]
+enum Mode {
+    /// A slow read of the records is given up when the fence is due for renewal. The session repeats the read later,
+    /// while it renews the fence.
+    Enter,
+    /// The records may be read and written until the fence ends. A record that somebody has deleted or overwritten is
+    /// refused first, because writing it would make the wrong content the latest version.
+    TakeOver,
+}
+
+/// Carries out the effects of [`Enter`] and [`TakeOver`].
 struct Effects<'a> {
     invocation: &'a Invocation,
     lease: &'a Lease,
-    hint: Cell<Option<u64>>,
-    checks_records: bool,
-    /// When the fence ends, once there is one. It is renewed only after the stack is entered.
-    until: Cell<Timestamp>,
-    /// Takes the end of the fence, and returns the time at which a read or write of the records is given up.
-    limit: fn(&Lease, Timestamp) -> Timestamp,
+    mode: Mode,
+    /// Only the first read of the journal uses this hint.
+    journal_hint: Cell<Option<u64>>,
+    /// The deadline of the last fence that this invocation has written.
+    fence_end: Cell<Timestamp>,
     /// The records, once they have been read, and the id of the stack.
     records: Mutex<Option<(StackRecordStore, String)>>,
 }
 
 impl<'a> Effects<'a> {
-    fn new(
-        invocation: &'a Invocation,
-        lease: &'a Lease,
-        hint: Option<u64>,
-        limit: fn(&Lease, Timestamp) -> Timestamp,
-    ) -> Self {
+    fn new(invocation: &'a Invocation, lease: &'a Lease, mode: Mode, journal_hint: Option<u64>) -> Self {
         Self {
             invocation,
             lease,
-            hint: Cell::new(hint),
-            checks_records: false,
-            until: Cell::default(),
-            limit,
+            mode,
+            journal_hint: Cell::new(journal_hint),
+            fence_end: Cell::default(),
             records: Mutex::default(),
         }
     }
@@ -69,9 +88,14 @@ impl<'a> Effects<'a> {
         self.records.into_inner().map(|(records, _)| records)
     }
 
-    /// Reads or writes records, unless others may begin to do so in the meantime.
-    async fn in_time<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let limit = (self.limit)(self.lease, self.until.get());
+    /// Awaits a read or write of the records. Fails at the time limit, because another invocation may take over the
+    /// stack once the fence has ended.
+    async fn within_time_limit<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let fence_end = self.fence_end.get();
+        let limit = match self.mode {
+            Mode::Enter => self.lease.renewal_due(fence_end).min(fence_end),
+            Mode::TakeOver => fence_end,
+        };
         before(limit, work).await.unwrap_or_else(|| Err(self.lease.lapsed()))
     }
 }
@@ -81,31 +105,35 @@ impl EffectHandler for Effects<'_> {
         Box::pin(async move {
             let invocation = self.invocation;
             let key = &self.lease.key;
+
             if let Effect::WriteJournal { entries, .. } = &effect
                 && let [Entry::Fence { deadline, .. } | Entry::Renewal { deadline, .. }] = entries.as_slice()
             {
-                self.until.set(*deadline);
+                self.fence_end.set(*deadline);
             }
+
             match effect {
-                Effect::ReadJournal => {
-                    read_journal_with_hint(invocation, key, self.hint.take()).await.map(Reply::Journal)
-                }
+                Effect::ReadJournal => read_journal_with_hint(invocation, key, self.journal_hint.take())
+                    .await
+                    .map(Reply::Journal),
                 Effect::ReadRecords(journal) => {
-                    let open = if self.checks_records {
-                        Box::pin(StackRecordStore::open_checked(invocation, key, &journal.changes))
-                    } else {
-                        StackRecordStore::open(invocation, key, &journal.changes)
+                    let open: Pending<'_, Result<StackRecordStore>> = match self.mode {
+                        Mode::TakeOver => {
+                            Box::pin(StackRecordStore::open_checked(invocation, key, &journal.changes))
+                        }
+                        Mode::Enter => StackRecordStore::open(invocation, key, &journal.changes),
                     };
-                    let records = self.in_time(open).await?;
+                    let records = self.within_time_limit(open).await?;
                     let stack_id = journal.stack_id.unwrap_or_else(|| self.lease.stack_id.clone());
                     *self.records.lock().await = Some((records, stack_id));
                     Ok(Reply::Done)
                 }
+                // New `ETag`s make any late write of the previous lock holder fail.
                 Effect::Rewrite => {
                     let mut read = self.records.lock().await;
                     let (records, stack_id) = read.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
                     note_first_deploy(records, stack_id);
-                    self.in_time(Box::pin(records.rewrite())).await.map(|()| Reply::Done)
+                    self.within_time_limit(Box::pin(records.rewrite())).await.map(|()| Reply::Done)
                 }
                 other => LockAndJournal { invocation, key }.carry_out(other).await,
             }

@@ -1,4 +1,9 @@
-//! Reads the journal of a stack from S3, and writes it under a lease.
+//! Reads and writes the journal of a stack in S3. The journal logs each call to AWS before it is sent, so that the next
+//! Lambda invocation can continue if this one dies.
+//!
+//! It is a sequence of numbered objects, each with one or more entries. A *checkpoint* entry summarizes all earlier
+//! ones. A *fence* entry says until when an invocation may work. The lock and the fence together are the invocation's
+//! *lease*, which the [`Writer`] renews.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -37,12 +42,14 @@ pub async fn read_journal_with_hint(
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
     let folder = key.journal(&settings.prefix);
+
     let guess = async {
         let number = next?.checked_sub(1)?;
         let object = store.get_version(&settings.state_bucket, &journal::key(&folder, number), None).await;
         Some((number, object.ok()??))
     };
     let (listed, guessed) = futures::join!(store.list(&settings.state_bucket, &folder), Box::pin(guess));
+
     let numbered = |object: Listed| Some((journal::number(&folder, &object.key)?, object.etag));
     let mut listed: Vec<(u64, String)> = listed?.into_iter().filter_map(numbered).collect();
     let mut bodies: Vec<(u64, Vec<u8>)> = Vec::new();
@@ -51,12 +58,13 @@ pub async fn read_journal_with_hint(
     {
         bodies.push((number, object.body));
     }
-    // The journal is read backwards until there is a checkpoint, in larger and larger groups. Mostly the
-    // checkpoint is in the last object, where the invocation before has ended.
-    let mut rest = listed.as_slice();
-    let mut many = 1;
-    while !rest.is_empty() && !bodies.iter().any(|(_, body)| journal::has_checkpoint(body)) {
-        let (before, last) = rest.split_at(rest.len().saturating_sub(many));
+
+    // The journal is read backwards in growing groups until a checkpoint is found. Usually the previous invocation has
+    // left one in the last object.
+    let mut unread = listed.as_slice();
+    let mut group_size = 1;
+    while !unread.is_empty() && !bodies.iter().any(|(_, body)| journal::has_checkpoint(body)) {
+        let (before, last) = unread.split_at(unread.len().saturating_sub(group_size));
         let reads = last.iter().map(|(number, _)| {
             let folder = &folder;
             async move {
@@ -67,8 +75,8 @@ pub async fn read_journal_with_hint(
         });
         let read = try_concurrently(UNLIMITED, reads).await?;
         bodies = read.into_iter().flatten().chain(bodies).collect();
-        rest = before;
-        many = 64.min(many * 8);
+        unread = before;
+        group_size = 64.min(group_size * 8);
     }
     journal::read(&bodies)
 }
@@ -77,18 +85,24 @@ pub async fn read_journal_with_hint(
 pub struct Writer {
     invocation: Invocation,
     lease: Lease,
+    /// The number of the next object.
     next: Cell<u64>,
     /// When the fence ends unless it is renewed.
     until: Cell<Timestamp>,
+    /// The entries that wait for the next write.
     queue: RefCell<Vec<Entry>>,
     /// The content of the journal, with all entries that were stored.
     state: RefCell<Journal>,
+    /// How many entries callers have waited for so far.
     queued: Cell<u64>,
+    /// How many of those entries are stored.
     written: Cell<u64>,
     /// Whether the last object had entries of several calls.
     last_batch_was_large: Cell<bool>,
-    broken: RefCell<Option<Error>>,
-    gate: Mutex<()>,
+    /// The error after which the writer refuses all entries.
+    fatal_error: RefCell<Option<Error>>,
+    /// Lets only one object be written at a time.
+    write_lock: Mutex<()>,
 }
 
 impl Writer {
@@ -110,8 +124,8 @@ impl Writer {
             queued: Cell::new(0),
             written: Cell::new(0),
             last_batch_was_large: Cell::new(false),
-            broken: RefCell::new(None),
-            gate: Mutex::new(()),
+            fatal_error: RefCell::new(None),
+            write_lock: Mutex::new(()),
         }
     }
 
@@ -131,7 +145,7 @@ impl Writer {
 
     /// Waits until no object is being written. None is written while the guard exists.
     pub(super) async fn idle(&self) -> MutexGuard<'_, ()> {
-        self.gate.lock().await
+        self.write_lock.lock().await
     }
 
     /// Stores entries, and returns once they are stored.
@@ -148,8 +162,10 @@ impl Writer {
 
     /// Stores entries together with the next ones. They are lost if the invocation dies before that.
     pub fn append_later(&self, entries: Vec<Entry>) {
-        // A checkpoint that is made before then knows them too.
-        entries.iter().cloned().for_each(|entry| self.state.borrow_mut().take(entry));
+        // The entries are applied at once, so that a checkpoint includes them even before they are stored.
+        for entry in &entries {
+            self.state.borrow_mut().take(entry.clone());
+        }
         self.queue.borrow_mut().extend(entries);
     }
 
@@ -158,43 +174,49 @@ impl Writer {
         Box::pin(async move {
             self.queued.set(self.queued.get() + entries.len() as u64);
             self.queue.borrow_mut().extend(entries);
-            let ticket = self.queued.get();
-            let _turn = self.gate.lock().await;
-            if let Some(error) = self.broken.borrow().clone() {
+            let own_entries_end = self.queued.get();
+
+            let _turn = self.write_lock.lock().await;
+            if let Some(error) = self.fatal_error.borrow().clone() {
                 return Err(error);
             }
             let now = settings::now();
+
             let mut until = self.until.get();
             let renewal_due = now >= self.lease.renewal_due(until);
-            if self.written.get() >= ticket && !renewal_due {
+            // The write of another caller may have stored these entries while this one waited for the lock.
+            if self.written.get() >= own_entries_end && !renewal_due {
                 return Ok(());
             }
             if self.last_batch_was_large.get() {
                 // More entries are on their way. Together they need one request.
                 system::sleep(BATCH_DELAY).await;
             }
+
             let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
-            let up_to = self.queued.get();
+            let batch_end = self.queued.get();
             if renewal_due {
                 let (renewal, renewed) = self.lease.renew(now);
                 batch.insert(0, renewal);
                 until = renewed;
             }
             self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
+
             let append = Append::new(&self.lease, self.next.get(), batch.clone());
             let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
-            let Err(error) = drive(&effects, append).await else {
-                self.next.set(self.next.get() + 1);
-                self.written.set(up_to);
-                self.until.set(until);
-                let mut state = self.state.borrow_mut();
-                for entry in batch {
-                    state.take(entry);
-                }
-                return Ok(());
-            };
-            *self.broken.borrow_mut() = Some(error.clone());
-            Err(error)
+            if let Err(error) = drive(&effects, append).await {
+                *self.fatal_error.borrow_mut() = Some(error.clone());
+                return Err(error);
+            }
+
+            self.next.set(self.next.get() + 1);
+            self.written.set(batch_end);
+            self.until.set(until);
+            let mut state = self.state.borrow_mut();
+            for entry in batch {
+                state.take(entry);
+            }
+            Ok(())
         })
     }
 
@@ -206,8 +228,8 @@ impl Writer {
         self.store(Vec::new()).await
     }
 
-    /// Renews a lease under which nothing was done yet. If it has ended before that, the lock is checked again, because another
-    /// run may have come and gone, and has then left no journal that would refuse the renewal.
+    /// Renews a lease that has not been used yet. If the lease had already ended, the lock is checked again: another
+    /// run may have locked the stack, finished and removed the journal, so that the renewal met no conflict.
     pub(super) async fn resume(&self) -> Result<()> {
         let until = self.until.get();
         self.renew_if_due().await?;
@@ -239,19 +261,21 @@ impl Writer {
         }
     }
 
-    /// Removes the journal. This is given up when the lease ends, because the journal may then be that of others.
+    /// Awaits the removal of the journal, but gives up when the lease ends, because the journal may then belong to
+    /// another run.
     pub(super) async fn before_lease_ends(&self, removal: impl Future<Output = Result<()>>) -> Result<()> {
         before(self.until.get(), removal).await.unwrap_or_else(|| Err(self.lapsed()))
     }
 
+    /// Returns the error for a lease that has ended, and refuses all further entries.
     fn lapsed(&self) -> Error {
         let lapsed = self.lease.lapsed();
-        *self.broken.borrow_mut() = Some(lapsed.clone());
+        *self.fatal_error.borrow_mut() = Some(lapsed.clone());
         lapsed
     }
 }
 
-/// Returns what the work yields, or `None` if it is not done at that time and was given up.
+/// Awaits `work` until `time`. Returns `None` if it has not finished by then.
 pub(super) async fn before<T>(time: Timestamp, work: impl Future<Output = T>) -> Option<T> {
     system::timeout(time.since(settings::now()), work).await.ok()
 }

@@ -1,4 +1,7 @@
 //! Reads and writes the [log of deploys](cdkd_core::revision::log) in the state bucket.
+//!
+//! The log has a summary of each deploy that changes something, and a marker for each one that has completed. A
+//! rollback reads it to find the deploy to return to.
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::EntryKey;
@@ -43,7 +46,7 @@ impl StateBucket {
             .map(drop)
     }
 
-    /// Notes that all stacks of a run have published.
+    /// Writes the marker that says that all stacks of a run are deployed and have published their outputs.
     pub async fn log_completion(&self, run: &str) -> Result<()> {
         let object_key = log::completion_marker(&self.settings.prefix, run, settings::now());
         self.aws

@@ -1,4 +1,10 @@
-//! Fetches what the core needs to tell whether a record is [lost].
+//! Finds state records that are [lost]: somebody has deleted or overwritten the version that cdkd wrote last. A deploy
+//! from such a record would create resources twice or forget them, so runs refuse it.
+//!
+//! This module reads the evidence from S3, and the core decides. The cheap evidence is the record itself and the
+//! *traces*, the revisions and history entries that earlier deploys have left. Only if these raise a doubt are the S3
+//! versions of the record read. "The tool" is the cdkd command line tool, which uses the same bucket and may delete a
+//! record legitimately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +45,7 @@ impl StateBucket {
 }
 
 impl<'a> LostRecords<'a> {
-    /// Lists what runs have left beside the record of a stack.
+    /// Lists the traces of a stack.
     pub async fn traces(self, key: &RecordKey) -> Result<Traces> {
         let settings = &self.state.settings;
         let listed =
@@ -48,7 +54,7 @@ impl<'a> LostRecords<'a> {
         Ok(Traces::new(key, &settings.prefix, objects))
     }
 
-    /// Refuses records that were just read, if one of them is lost. Without `traces`, only the records themselves can raise a doubt.
+    /// Fails if one of the records in `tree` is lost. Without `traces`, only the records themselves can raise a doubt.
     pub async fn check(self, key: &RecordKey, tree: &RecordTree, traces: Option<&Traces>) -> Result<()> {
         if tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root())) {
             return self.refuse(key).await;
@@ -77,24 +83,24 @@ impl<'a> LostRecords<'a> {
             let record = examine(root, versions, evidence, &mut found);
             let is_deployed_by_cdkd = record.as_ref().is_some_and(Record::is_intact);
 
-            let mut waiting = nested_paths(StackPath::root(), record.as_ref());
-            while let Some(path) = waiting.pop() {
+            let mut to_visit = nested_paths(StackPath::root(), record.as_ref());
+            while let Some(path) = to_visit.pop() {
                 let key = path.record_key(root);
                 let versions = self.versions(&key).await?;
                 let record = examine(&key, versions, Evidence::OfParent { is_deployed_by_cdkd }, &mut found);
-                waiting.extend(nested_paths(&path, record.as_ref()));
+                to_visit.extend(nested_paths(&path, record.as_ref()));
             }
             Ok(found)
         })
     }
 
-    /// Returns the version that cdkd has written last, if the versions show that the current one is another.
+    /// Returns the version that cdkd wrote last, if somebody has overwritten it.
     pub(crate) async fn replaced_record(self, key: &RecordKey) -> Result<Option<Record>> {
         let versions = self.versions(key).await?;
         Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.last_written))
     }
 
-    /// Returns the lost records of the stacks of a region that a listing of the records lacks.
+    /// Returns the lost records of a region's stacks that have traces, but no record in the `catalog`.
     pub async fn missing_in(self, region: &Region, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
         let settings = &self.state.settings;
         let folder = listed_folder(&settings.prefix);
@@ -105,8 +111,8 @@ impl<'a> LostRecords<'a> {
         let keys =
             stacks.filter(|stack| !stack.is_nested()).map(|stack| RecordKey::new(stack, region.clone()));
         let lost = keys.filter(|key| !listed.contains(key)).map(|key| async move {
-            let is_known = self.traces(&key).await?.contradict(None);
-            if is_known { self.in_stack(&key).await } else { Ok(Vec::new()) }
+            let should_have_record = self.traces(&key).await?.contradict(None);
+            if should_have_record { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(AT_ONCE, lost).await?.concat())
     }
@@ -151,8 +157,8 @@ impl<'a> LostRecords<'a> {
         Err(Error::new(Code::StateConflict, message).hint("run the command again"))
     }
 
-    /// Accepts the absence of a record that the command line tool has deleted. Its locks may be all that tells that, and they
-    /// are gone once the caller unlocks the stack.
+    /// Records that the command line tool has deleted a record on purpose, so that it is not taken for lost later. Old
+    /// versions of the lock may be the only evidence, and they are removed when the caller unlocks the stack.
     pub(crate) async fn note_removal_by_tool(self, key: &RecordKey) -> Result<()> {
         if !self.versions(key).await?.is_removed_by_tool() {
             return Ok(());
@@ -162,7 +168,8 @@ impl<'a> LostRecords<'a> {
         self.replace(&removed, &RestoredRecord::from_present(&removed, |_| false)?).await
     }
 
-    /// Turns a record that was just read into an error if it has taken the place of the one that cdkd has written last.
+    /// Passes on the result of reading a record, but fails if somebody has overwritten the version that cdkd wrote
+    /// last.
     pub(crate) async fn unless_replaced(
         self,
         key: &RecordKey,
@@ -178,19 +185,19 @@ impl<'a> LostRecords<'a> {
             Ok(versions) => {
                 lost::examine(key, versions, Evidence::None).map_or(read, |lost| Err(lost.to_error()))
             }
-            // The functions that only select stacks may not list versions.
+            // The Lambda functions that only select stacks have no permission to list versions.
             Err(error) if error.code() == Code::BucketUnavailable => read,
             Err(error) => Err(error),
         }
     }
 
-    /// Gives the error for a damaged record the hint that fits the versions which are left of it.
+    /// Adds a hint to the error for an invalid record. The hint depends on whether an earlier version can be restored.
     pub(crate) async fn with_remedy(self, key: &RecordKey, error: Error) -> Error {
         if error.code() != Code::InvalidState {
             return error;
         }
 
-        // The functions that only select stacks may not list versions.
+        // The Lambda functions that only select stacks have no permission to list versions.
         let Ok(versions) = self.versions(key).await else { return error };
         match lost::examine(key, versions, Evidence::None) {
             Some(lost) => error.hint(lost.hint()),
@@ -198,7 +205,7 @@ impl<'a> LostRecords<'a> {
         }
     }
 
-    /// Returns the regions in which runs have left something of the stacks of a name.
+    /// Returns the regions in which a stack of this name has traces.
     pub async fn regions_with_traces(self, name: &StackName) -> Result<BTreeSet<Region>> {
         let folder = format!("{}{name}/", listed_folder(&self.state.settings.prefix));
         Ok(self.traces_below(&folder).await?.into_keys().map(|key| key.region).collect())
@@ -279,6 +286,8 @@ impl<'a> LostRecords<'a> {
         Ok(log.and_then(|log| lost::destroyed_at(&log.body)).max(locked_at))
     }
 
+    /// Returns when the command line tool last locked the stack in order to remove it, from the old versions of the
+    /// lock.
     async fn locked_for_removal_at(self, key: &RecordKey) -> Result<Option<Timestamp>> {
         let bucket = &self.state.settings.state_bucket;
         let locks = self.latest_versions(&key.lock(&self.state.settings.prefix)).await?;
@@ -309,6 +318,7 @@ fn examine(
     last_written
 }
 
+/// Returns the paths of the nested stacks that the record at `path` lists.
 fn nested_paths(path: &StackPath, record: Option<&Record>) -> Vec<StackPath> {
     let states = record.into_iter().flat_map(Record::resource_states);
     states

@@ -1,4 +1,7 @@
-//! Reads and writes documents in S3, with conditional writes.
+//! Everything that cdkd keeps in S3: state records, locks, journals, revisions and the working files of runs.
+//!
+//! This file has [`Store`], on which the submodules build. It reads, lists and deletes objects, and writes them
+//! conditionally, so that concurrent runs never overwrite each other.
 //!
 //! Every request passes `ExpectedBucketOwner`. Every write stores a new nonce in the metadata of the object.
 //! When S3 answers 412, the nonce shows whether another writer was faster, or whether the SDK has repeated a
@@ -50,7 +53,7 @@ const NONCE: &str = "cdkd-write";
 /// How often a write or a delete is tried if S3 answers 409 (`ConditionalRequestConflict`).
 const CONFLICT_TRIES: u32 = 6;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(40);
-/// How often an object is read that S3 lists but does not find.
+/// How often cdkd tries to read a *hidden* object: one that S3 lists, but answers with 404.
 const HIDDEN_TRIES: u32 = 12;
 const HIDDEN_PAUSE: Duration = Duration::from_millis(25);
 /// How often a change of a document is tried if other writers are faster.
@@ -60,7 +63,7 @@ const CHANGE_PAUSE: Duration = Duration::from_millis(50);
 /// The objects of one account.
 pub struct Store {
     s3: S3,
-    /// What gets the requests for documents in the place of S3.
+    /// A stand-in that gets the requests instead of S3, as in the simulation.
     replacement: Option<Rc<dyn ObjectApi>>,
     state_bucket: String,
 }
@@ -132,8 +135,8 @@ pub enum Written {
     Gone,
 }
 
-/// Waits before an object is read again that S3 lists but does not find. The first time, that is at once.
-async fn wait_for_hidden(bucket: &str, key: &str, tries: u32) -> Result<()> {
+/// Waits before the next read of a hidden object. The first retry has no pause. Fails after too many tries.
+async fn wait_for_hidden_object(bucket: &str, key: &str, tries: u32) -> Result<()> {
     if tries >= HIDDEN_TRIES {
         return Err(Error::new(
             Code::ServiceUnavailable,
@@ -191,12 +194,13 @@ impl Store {
         })
     }
 
-    /// Whether an object of the state bucket exists that S3 has not found (requirement L17). Then the caller reads it again.
+    /// Whether an object for which S3 has answered 404 is listed all the same (requirement L17). If so, this waits, and
+    /// the caller reads the object again.
     async fn is_hidden(&self, bucket: &str, key: &str, tries: u32) -> Result<bool> {
         if bucket != self.state_bucket || !self.is_listed(bucket, key).await? {
             return Ok(false);
         }
-        wait_for_hidden(bucket, key, tries).await.map(|()| true)
+        wait_for_hidden_object(bucket, key, tries).await.map(|()| true)
     }
 
     /// Whether a listing shows an object.
@@ -215,14 +219,14 @@ impl Store {
                 return Ok(found);
             }
             let mut is_listed = false;
-            let see = |stored: StoredObject| {
+            let note_version = |stored: StoredObject| {
                 is_listed |= stored.key == key && stored.version.as_deref() == Some(version);
             };
-            self.all_versions(bucket, key, see).await?;
+            self.all_versions(bucket, key, note_version).await?;
             if !is_listed {
                 break;
             }
-            wait_for_hidden(bucket, key, tries).await?;
+            wait_for_hidden_object(bucket, key, tries).await?;
         }
         Ok(None)
     }
@@ -464,13 +468,13 @@ impl Store {
         }
     }
 
-    /// Lists the page of the versions below a prefix that follows a version.
+    /// Lists one page of the versions below a prefix, starting after the version `after`.
     async fn list_versions(&self, bucket: &str, prefix: &str, after: Option<Version>) -> Result<VersionPage> {
         let page = request!(self.list_versions(bucket, prefix, after)).await;
         page.map_err(|failure| bucket_error(failure, &format!("list versions of `{prefix}`"), bucket))
     }
 
-    /// Lists the keys below a prefix whose objects are deleted, as far as the bucket has versioning.
+    /// Lists the keys below a prefix whose current version is a delete marker.
     pub async fn list_deleted(&self, bucket: &str, prefix: &str) -> Result<Vec<String>> {
         let mut after = None;
         let mut found = Vec::new();
@@ -486,8 +490,8 @@ impl Store {
         }
     }
 
-    /// Lists all versions of the objects below a prefix, also of those that are deleted. Each key has its versions in one
-    /// piece, the newest first (AWS SDK documentation, `ListObjectVersions`). `each` gets one after the other, because
+    /// Calls `each` for every version of the objects below a prefix, including deleted objects. The versions of a key
+    /// are consecutive, the newest first (AWS SDK documentation, `ListObjectVersions`). They are not collected, because
     /// there may be hundreds of thousands.
     pub async fn all_versions(
         &self,
@@ -509,8 +513,8 @@ impl Store {
     /// Permanently removes single versions of objects, given as keys and ids.
     pub async fn remove_versions(&self, bucket: &str, versions: &[(String, String)]) -> Result<()> {
         for page in versions.chunks(1000) {
-            let doomed = page.iter().map(|(key, version)| (key.clone(), Some(version.clone())));
-            self.delete_versions(bucket, "", doomed.collect()).await?;
+            let to_delete = page.iter().map(|(key, version)| (key.clone(), Some(version.clone())));
+            self.delete_versions(bucket, "", to_delete.collect()).await?;
         }
         Ok(())
     }
@@ -518,8 +522,8 @@ impl Store {
     /// Deletes objects of a bucket without versions.
     pub async fn remove_objects(&self, bucket: &str, keys: &[&str]) -> Result<()> {
         for page in keys.chunks(1000) {
-            let doomed = page.iter().map(|key| ((*key).to_owned(), None));
-            self.delete_versions(bucket, "", doomed.collect()).await?;
+            let to_delete = page.iter().map(|key| ((*key).to_owned(), None));
+            self.delete_versions(bucket, "", to_delete.collect()).await?;
         }
         Ok(())
     }
@@ -538,8 +542,9 @@ impl Store {
                 let page = self.list_versions(bucket, prefix, after).await?;
                 let versions = page.versions.into_iter().filter(|version| !(keep_current && version.current));
                 let markers = page.markers.into_iter().map(|(marker, _)| marker);
-                let doomed = versions.map(|version| (version.key, version.version)).chain(markers).collect();
-                self.delete_versions(bucket, prefix, doomed).await?;
+                let to_delete =
+                    versions.map(|version| (version.key, version.version)).chain(markers).collect();
+                self.delete_versions(bucket, prefix, to_delete).await?;
                 after = page.next;
                 if after.is_none() {
                     return Ok(());
@@ -549,11 +554,11 @@ impl Store {
     }
 
     /// Deletes up to 1,000 versions, which is one page of a listing.
-    async fn delete_versions(&self, bucket: &str, prefix: &str, doomed: Vec<Version>) -> Result<()> {
-        if doomed.is_empty() {
+    async fn delete_versions(&self, bucket: &str, prefix: &str, to_delete: Vec<Version>) -> Result<()> {
+        if to_delete.is_empty() {
             return Ok(());
         }
-        match request!(self.delete_all(bucket, doomed)).await {
+        match request!(self.delete_all(bucket, to_delete)).await {
             Ok(None) => Ok(()),
             Ok(Some((key, why))) => {
                 Err(Error::new(Code::AccessDenied, format!("could not delete a version of `{key}` in the bucket `{bucket}`: {why}"))

@@ -1,8 +1,8 @@
-//! Reads and writes objects of any size, such as uploads and assets.
+//! Lists, copies and uploads objects of any size in S3. cdkd uses this to publish the file assets of an app.
 //!
-//! S3 shows only complete objects. An object is visible once its last byte has arrived and its checksum is
-//! right, and an object in parts once it has been completed (requirement A7). This module never holds more than one
-//! part of an object in memory.
+//! A large object is written as a multipart upload ([`Parts`]), and is never in memory as a whole. S3 shows an object
+//! only after its checksum is verified or its multipart upload is completed, so nobody sees half an asset (requirement
+//! A7).
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::primitives::ByteStream;
@@ -57,7 +57,7 @@ impl Store {
             s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.s3.account).send().await;
         match response.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => Ok(Some(response.e_tag.unwrap_or_default())),
-            // The response has no body, so a missing bucket looks like a missing object. The write will tell.
+            // The response has no body, so a missing bucket looks like a missing object. The next write reports it.
             Err(failure) if failure.status == Some(404) => Ok(None),
             Err(failure) => Err(refusal(failure, "s3:GetObject", "check", bucket, key)),
         }
@@ -97,7 +97,7 @@ impl Store {
     ) -> Result<String, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         s3.copy_object()
-            .copy_source(format!("{from}/{}", encoded(from_key)))
+            .copy_source(format!("{from}/{}", encode_copy_source(from_key)))
             .copy_source_if_match(etag)
             .expected_source_bucket_owner(&self.s3.account)
             .bucket(bucket)
@@ -123,7 +123,7 @@ impl Store {
     pub async fn parts(&self, bucket: &str, key: &str, content_type: &str) -> Result<Parts, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let nonce = settings::nonce().map_err(Refusal::Other)?;
-        self.sweep(&s3, bucket, key).await;
+        self.abort_abandoned_uploads(&s3, bucket, key).await;
         let response = s3
             .create_multipart_upload()
             .bucket(bucket)
@@ -148,7 +148,7 @@ impl Store {
     /// Removes parts of this object that a publisher has left when it died. They cost money, and asset
     /// buckets have no lifecycle rule that removes them. A failure is ignored, because it does not affect the new
     /// object.
-    async fn sweep(&self, s3: &Client, bucket: &str, key: &str) {
+    async fn abort_abandoned_uploads(&self, s3: &Client, bucket: &str, key: &str) {
         let listing = s3
             .list_multipart_uploads()
             .bucket(bucket)
@@ -247,7 +247,7 @@ impl Parts {
     /// Removes the parts. A failure is only logged, because nobody can see the parts, and the error that came
     /// before is more important.
     pub async fn give_up(&self) {
-        let gone = self
+        let aborted = self
             .s3
             .abort_multipart_upload()
             .bucket(&self.bucket)
@@ -256,7 +256,7 @@ impl Parts {
             .expected_bucket_owner(&self.account)
             .send()
             .await;
-        if let Err(error) = gone {
+        if let Err(error) = aborted {
             let failure = Failure::from_sdk(&error);
             tracing::warn!(
                 bucket = self.bucket,
@@ -268,6 +268,7 @@ impl Parts {
     }
 }
 
+/// Classifies a failed request. `permission` is the IAM action to name if access was denied.
 fn refusal(failure: Failure, permission: &'static str, verb: &str, bucket: &str, key: &str) -> Refusal {
     if failure.status == Some(403) {
         return Refusal::Denied { permission, said: failure.message };
@@ -280,7 +281,7 @@ fn refusal(failure: Failure, permission: &'static str, verb: &str, bucket: &str,
 
 /// Encodes a key for the header that names the source of a copy. All characters are percent-encoded, except
 /// the slash and those that RFC 3986 does not reserve.
-fn encoded(key: &str) -> String {
+fn encode_copy_source(key: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
     utf8_percent_encode(key, RESERVED).to_string()
@@ -292,6 +293,6 @@ mod tests {
 
     #[test]
     fn keys_of_sources_are_encoded() {
-        assert_eq!(encoded("a/b c+ü?.json"), "a/b%20c%2B%C3%BC%3F.json");
+        assert_eq!(encode_copy_source("a/b c+ü?.json"), "a/b%20c%2B%C3%BC%3F.json");
     }
 }

@@ -1,4 +1,7 @@
-//! Finds what the resources of all stacks attach to others, such as a policy to the role of another stack.
+//! Finds the resources of all stacks that attach something to another resource, such as a policy to a role.
+//!
+//! When cdkd reads a live role, AWS lists all its policies, including those that other stacks have attached. A
+//! comparison with the template must not take them for drift, so it asks [`OtherStacks`] who owns them.
 
 use cdkd_core::Result;
 use cdkd_core::stack_plan::live::owners::listed_in;
@@ -10,7 +13,8 @@ use crate::Invocation;
 /// How many records are held at once.
 const IN_MEMORY: usize = 128;
 
-/// The records of all stacks. They are read once, and only if a list has an item that its own stack does not explain.
+/// Reads the state records of all stacks at most once, and only when a live resource lists an item that its own stack
+/// does not explain.
 pub struct OtherStacks<'a> {
     invocation: &'a Invocation,
     listed: OnceCell<Result<Vec<Resource>>>,
@@ -21,7 +25,8 @@ impl<'a> OtherStacks<'a> {
         Self { invocation, listed: OnceCell::new() }
     }
 
-    /// Returns the resources that AWS may list with others. Fails if a record cannot be read, because it may have some.
+    /// Returns the resources that AWS may list as part of another resource. Fails if a record cannot be read, because
+    /// that record may have such resources.
     pub async fn listed(&self) -> Result<&[Resource]> {
         self.listed.get_or_init(|| Box::pin(self.read())).await.as_deref().map_err(Clone::clone)
     }

@@ -1,11 +1,14 @@
-//! Checks that an existing resource belongs to no other stack, before a run imports or reuses it.
+//! Checks that an existing resource belongs to no other stack, before a run imports it or reuses it after it was
+//! retained. Otherwise two stacks would manage the same resource, and one could delete it under the other.
+//!
+//! The check asks CloudFormation, and then reads cdkd's state records in the resource's region.
 
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
 use cdkd_core::schema::is_expanded;
 use cdkd_core::stack_plan::Recorded;
 use cdkd_core::stack_plan::identity::kind_of;
-use cdkd_core::state::ResourceState;
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::{DeletionPolicy, Resources as _};
 
 use cdkd_core::{Code, Error, NextCommand, Result};
@@ -16,7 +19,7 @@ use crate::Invocation;
 /// How many records are read at the same time.
 const IN_FLIGHT: usize = 32;
 
-/// A resource that a run shall take over.
+/// An existing resource that a run wants to take over, with the stack and the address that it is to get.
 pub struct Wanted {
     pub key: RecordKey,
     pub address: ResourceAddress,
@@ -25,7 +28,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Returns the wish to give a resource that has left the records to a logical id again.
+    /// Describes a retained resource that a stack wants to use again at `address`.
     pub fn retained(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Self {
         Self {
             key: key.clone(),
@@ -34,9 +37,19 @@ impl Wanted {
             physical_id: state.id().to_owned(),
         }
     }
+
+    /// Whether an equal physical id would mean that `state`, a resource of the stack `key`, is this resource.
+    ///
+    /// That is not so for a type that cdkd expands into several resources. The name of a policy, for example, is unique only
+    /// within its role. The owners of such parts are checked when the plan is applied.
+    fn is_comparable_to(&self, key: &RecordKey, state: &ResourceState) -> bool {
+        !is_expanded(&self.type_name)
+            && key.region == self.key.region
+            && kind_of(state.type_name()) == kind_of(&self.type_name)
+    }
 }
 
-/// Refuses those of some resources that belong to another stack, of cdkd or of CloudFormation.
+/// Fails if one of the `wanted` resources belongs to another stack of cdkd or of CloudFormation.
 ///
 /// # Errors
 /// Returns `CannotAdopt` with the owner, or the error of a read.
@@ -46,7 +59,7 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
     }
     check_not_in_cloudformation(invocation, wanted).await?;
 
-    let regions: Vec<_> = wanted.iter().map(|one| &one.key.region).collect();
+    let regions: Vec<_> = wanted.iter().map(|resource| &resource.key.region).collect();
     let keys = invocation.catalog.list().await?.into_keys();
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
         let record = invocation.state.other_records().read(&key).await?;
@@ -55,68 +68,74 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
     let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
     while let Some((key, loaded)) = reads.try_next().await? {
         let Some(loaded) = loaded else { continue };
-        for (logical_id, state) in loaded.record.resource_states() {
-            let is_it = |one: &&Wanted| {
-                // An earlier run may have taken it over.
-                let is_own = key == one.key && logical_id == one.address;
-                let reference = || Recorded(&loaded.record).reference(logical_id);
-                // The name of a policy is unique only within its role. The apply looks for the owners of its parts.
-                !is_own
-                    && !is_expanded(&one.type_name)
-                    && key.region == one.key.region
-                    && kind_of(state.type_name()) == kind_of(&one.type_name)
-                    && reference().as_plain() == Some(&one.physical_id)
-            };
-            if let Some(one) = wanted.iter().find(is_it) {
-                let hint = format!(
-                    "release it from that stack first: {}",
-                    NextCommand::release_resource(&key, &logical_id.logical_id())
-                );
-                return Err(belongs(one, &format!("{key}, as `{logical_id}`"), &hint));
-            }
-        }
+        check_current_resources(&key, &loaded.record, wanted)?;
+        check_pending_deletes(&key, &loaded.record, wanted)?;
+    }
+    Ok(())
+}
 
-        // The other stack still has to delete these.
-        for (logical_id, state) in
-            loaded.record.pending_resources().filter(|(_, state)| is_to_be_deleted(state))
-        {
-            let is_it = |one: &&Wanted| {
-                key.stack.root() != one.key.stack.root()
-                    && key.region == one.key.region
-                    && !is_expanded(&one.type_name)
-                    && kind_of(state.type_name()) == kind_of(&one.type_name)
-                    && *state.id() == one.physical_id
-            };
-            if let Some(one) = wanted.iter().find(is_it) {
+/// Fails if the stack `key` manages one of the `wanted` resources.
+fn check_current_resources(key: &RecordKey, record: &Record, wanted: &[Wanted]) -> Result<()> {
+    for (logical_id, state) in record.resource_states() {
+        for resource in wanted {
+            // An earlier run may already have taken the resource over.
+            let is_own = *key == resource.key && logical_id == resource.address;
+            if is_own || !resource.is_comparable_to(key, state) {
+                continue;
+            }
+
+            if Recorded(record).reference(logical_id).as_plain() == Some(&resource.physical_id) {
                 let hint = format!(
                     "release it from that stack first: {}",
-                    NextCommand::release_resource(&key, state.id())
+                    NextCommand::release_resource(key, &logical_id.logical_id())
                 );
-                return Err(belongs(
-                    one,
-                    &format!("{key}, as an old resource of `{logical_id}` that is waiting to be deleted"),
-                    &hint,
-                ));
+                return Err(already_owned(resource, &format!("{key}, as `{logical_id}`"), &hint));
             }
         }
     }
     Ok(())
 }
 
-/// Refuses those of some resources that belong to a stack of CloudFormation.
+/// Fails if the stack `key` still has to delete a resource that another stack wants.
+fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) -> Result<()> {
+    for (logical_id, state) in record.pending_resources() {
+        if !is_to_be_deleted(state) {
+            continue;
+        }
+
+        for resource in wanted {
+            let is_other_stack = key.stack.root() != resource.key.stack.root();
+            if is_other_stack && resource.is_comparable_to(key, state) && *state.id() == resource.physical_id
+            {
+                let hint = format!(
+                    "release it from that stack first: {}",
+                    NextCommand::release_resource(key, state.id())
+                );
+                let owner =
+                    format!("{key}, as an old resource of `{logical_id}` that is waiting to be deleted");
+                return Err(already_owned(resource, &owner, &hint));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails if one of the `wanted` resources belongs to a CloudFormation stack.
 ///
 /// # Errors
 /// Returns `CannotAdopt` with the owner, or the error of a read.
 pub async fn check_not_in_cloudformation(invocation: &Invocation, wanted: &[Wanted]) -> Result<()> {
-    for one in wanted {
-        let owner =
-            invocation.cloudformation.owner(&one.key.region, &one.type_name, &one.physical_id).await?;
+    for resource in wanted {
+        let owner = invocation
+            .cloudformation
+            .owner(&resource.key.region, &resource.type_name, &resource.physical_id)
+            .await?;
         if let Some(owner) = owner {
             let hint = format!(
                 "adopt the whole stack with {}",
-                NextCommand::adopt_named([owner.as_str()], one.key.region.as_str())
+                NextCommand::adopt_named([owner.as_str()], resource.key.region.as_str())
             );
-            return Err(belongs(one, &format!("the CloudFormation stack `{owner}`"), &hint));
+            return Err(already_owned(resource, &format!("the CloudFormation stack `{owner}`"), &hint));
         }
     }
     Ok(())
@@ -126,7 +145,7 @@ fn is_to_be_deleted(pending: &ResourceState) -> bool {
     pending.destination().is_none() && pending.deletion_policy() != Some(DeletionPolicy::Retain)
 }
 
-fn belongs(wanted: &Wanted, owner: &str, hint: &str) -> Error {
+fn already_owned(wanted: &Wanted, owner: &str, hint: &str) -> Error {
     let Wanted { address: logical_id, physical_id, .. } = wanted;
     let message =
         format!("`{physical_id}` cannot be adopted as `{logical_id}`, because it belongs to {owner}");

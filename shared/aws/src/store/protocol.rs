@@ -1,4 +1,7 @@
-//! Carries out the effects that the machines of [`cdkd_core::protocol`] ask for.
+//! Runs the state machines of [`cdkd_core::protocol`], which decide how locks and journals are used.
+//!
+//! The core does no I/O. A [`Machine`] returns *effects*, such as "read the lock", and gets the replies in its next
+//! step. [`drive`] is that loop, and an [`EffectHandler`] turns each effect into requests to AWS.
 
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
@@ -21,12 +24,12 @@ pub trait EffectHandler {
 }
 
 /// Runs a machine to its end, and returns its result.
-pub async fn drive<M: Machine>(world: &dyn EffectHandler, machine: M) -> Result<M::Output> {
+pub async fn drive<M: Machine>(handler: &dyn EffectHandler, machine: M) -> Result<M::Output> {
     let mut next = machine.step(settings::now(), Vec::new());
     loop {
         match next {
             Next::Go(machine, effects) => {
-                let replies = carry_out_all(world, effects).await;
+                let replies = carry_out_all(handler, effects).await;
                 next = machine.step(settings::now(), replies);
             }
             Next::End(output) => return output,
@@ -34,8 +37,8 @@ pub async fn drive<M: Machine>(world: &dyn EffectHandler, machine: M) -> Result<
     }
 }
 
-fn carry_out_all(world: &dyn EffectHandler, effects: Vec<Effect>) -> Pending<'_, Vec<Reply>> {
-    let reply = move |effect| async move { world.carry_out(effect).await.unwrap_or_else(Reply::Failed) };
+fn carry_out_all(handler: &dyn EffectHandler, effects: Vec<Effect>) -> Pending<'_, Vec<Reply>> {
+    let reply = move |effect| async move { handler.carry_out(effect).await.unwrap_or_else(Reply::Failed) };
     Box::pin(concurrently(AT_ONCE, effects.into_iter().map(reply)))
 }
 
@@ -71,18 +74,18 @@ impl EffectHandler for LockAndJournal<'_> {
             let journal = key.journal(&settings.prefix);
 
             Ok(match effect {
-                Effect::ReadLock(of) => Reply::Lock(
-                    store
-                        .get(bucket, &lock(&of))
-                        .await?
-                        .map(|object| FoundLock { lock: Lock::parse(&object.body, &of), etag: object.etag }),
-                ),
+                Effect::ReadLock(locked_stack) => {
+                    Reply::Lock(store.get(bucket, &lock(&locked_stack)).await?.map(|object| FoundLock {
+                        lock: Lock::parse(&object.body, &locked_stack),
+                        etag: object.etag,
+                    }))
+                }
                 Effect::CreateLock(new) => {
-                    written(store.put(bucket, &lock(key), new.to_bytes(), Condition::Absent).await?)
+                    written_reply(store.put(bucket, &lock(key), new.to_bytes(), Condition::Absent).await?)
                 }
-                Effect::ReplaceLock { lock: new, etag } => {
-                    written(store.put(bucket, &lock(key), new.to_bytes(), Condition::Matches(&etag)).await?)
-                }
+                Effect::ReplaceLock { lock: new, etag } => written_reply(
+                    store.put(bucket, &lock(key), new.to_bytes(), Condition::Matches(&etag)).await?,
+                ),
                 Effect::DeleteLock { etag } => {
                     let deleted = store.delete_matching(bucket, &lock(key), &etag).await?;
                     Reply::Written(deleted.then(String::new))
@@ -103,7 +106,7 @@ impl EffectHandler for LockAndJournal<'_> {
                 }
                 Effect::WriteJournal { number, entries } => {
                     let object_key = journal::key(&journal, number);
-                    written(
+                    written_reply(
                         store
                             .put(bucket, &object_key, journal::to_bytes(&entries), Condition::Absent)
                             .await?,
@@ -127,7 +130,7 @@ impl EffectHandler for LockAndJournal<'_> {
     }
 }
 
-fn written(written: Written) -> Reply {
+fn written_reply(written: Written) -> Reply {
     Reply::Written(match written {
         Written::Yes(etag) => Some(etag),
         Written::Lost | Written::Gone => None,

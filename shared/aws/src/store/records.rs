@@ -1,4 +1,8 @@
-//! Reads the records and locks of stacks from the state bucket.
+//! Reads state records and locks from the state bucket. It never writes them.
+//!
+//! Each stack and each nested stack has its own record, at `{prefix}/{stack}/{region}/state.json`. A [`RecordTree`] has
+//! the records of a stack and all its nested stacks. Format version 1 stored a record without the region in its key.
+//! Such a *legacy* record is still found.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +27,11 @@ use crate::tasks::concurrently;
 #[derive(Clone, Debug)]
 pub struct Loaded {
     pub record: Record,
-    /// The `ETag` of the record, or `None` if the record is where version 1 stored it.
+    /// The `ETag` of the record, or `None` for a legacy record.
     pub etag: Option<String>,
-    /// The `ETag` of the record where version 1 stored it. The next write moves the record from there.
+    /// The `ETag` of a legacy record. The next write moves the record to its current location.
     pub legacy: Option<String>,
-    /// See [`lost::is_doubtful`].
+    /// Whether somebody other than cdkd may have put this record there ([`lost::is_doubtful`]).
     pub(crate) is_doubtful: bool,
 }
 
@@ -48,7 +52,7 @@ impl RecordTree {
         self.0.get("").map(|root| &root.record)
     }
 
-    /// Whether one of the records may not be what cdkd has written, or names a nested stack that has none.
+    /// Whether one of the records may not be what cdkd wrote last, or lists a nested stack that has no record.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.0.iter().any(|(path, loaded)| {
             let mut nested = loaded.record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
@@ -117,12 +121,14 @@ impl Records<'_> {
                     found = self.get(&object_key).await?;
                 }
             }
+
             if let Some(object) = found {
                 let record = (self.parse)(&object.body, key)?;
                 let is_doubtful =
                     lost::is_doubtful(key, &record, object.last_modified, object.nonce.is_some());
                 return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
             }
+
             let object_key = key.legacy_state(&settings.prefix);
             if listed.iter().any(|object| object.key == object_key)
                 && let Some(object) = self.get(&object_key).await?
@@ -143,8 +149,7 @@ impl Records<'_> {
         })
     }
 
-    /// Returns the region that the record names which version 1 stored for a stack. A record that names none
-    /// counts nowhere.
+    /// Returns the region that the legacy record of a stack names. A record without a region belongs to no region.
     pub(crate) async fn region_of_first_version(self, stack: &StackName) -> Result<Option<Region>> {
         #[derive(Deserialize)]
         struct Body {
@@ -187,39 +192,38 @@ impl Records<'_> {
         concurrently(IN_FLIGHT, reads).await
     }
 
-    /// Reads the record of a stack and those of its nested stacks. Nested stacks are found through their
-    /// resource states, both as the records have them and with the changes of the journal. A record whose state the
-    /// journal has removed may still exist, and is then read too.
+    /// Reads the record of a stack and the records of its nested stacks, level by level. It finds the nested stacks
+    /// that a record lists, and those that the journal's `changes` add or remove.
     pub fn tree<'f>(self, root: &'f RecordKey, changes: &'f [Change]) -> Pending<'f, Result<RecordTree>>
     where
         Self: 'f,
     {
         Box::pin(async move {
-            let mut documents = RecordTree::default();
-            let mut known: BTreeSet<StackPath> = BTreeSet::from([StackPath::ROOT]);
+            let mut records = RecordTree::default();
+            let mut visited: BTreeSet<StackPath> = BTreeSet::from([StackPath::ROOT]);
             let mut next = vec![StackPath::ROOT];
             while !next.is_empty() {
                 let keys = next.iter().map(|path| path.record_key(root)).collect();
                 for (path, (_, loaded)) in next.into_iter().zip(self.load(keys).await) {
                     if let Some(loaded) = loaded? {
-                        documents.0.insert(path, loaded);
+                        records.0.insert(path, loaded);
                     }
                 }
-                let before = documents.merged().unwrap_or_else(|| Record::new(root));
+
+                let before = records.merged().unwrap_or_else(|| Record::new(root));
                 let found = journal::nested_paths(&before, changes);
-                next = found.into_iter().filter(|path| known.insert(path.clone())).collect();
+                next = found.into_iter().filter(|path| visited.insert(path.clone())).collect();
                 if next.is_empty() {
                     next = self.left_behind(root, changes, &before).await?;
-                    next.retain(|path| known.insert(path.clone()));
+                    next.retain(|path| visited.insert(path.clone()));
                 }
             }
-            Ok(documents)
+            Ok(records)
         })
     }
 
-    /// Returns the paths of records that still exist although the journal has removed their states, and their
-    /// parents no longer name them. This happens if a run dies after it has written the parent and before it
-    /// deletes the nested record.
+    /// Returns the nested stacks that the journal has removed, but whose records still exist. That happens if a run
+    /// dies after it has written the parent's record, and before it deletes the nested one.
     async fn left_behind(
         self,
         root: &RecordKey,

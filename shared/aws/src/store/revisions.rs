@@ -1,4 +1,8 @@
-//! Reads, writes and deletes the [revisions](cdkd_core::revision) of a stack and its history in the state bucket.
+//! Reads, writes and deletes the [revisions](cdkd_core::revision) and the history of one stack in the state bucket.
+//!
+//! A *revision* has the templates and settings from which a stack was deployed, and is stored under its digest. The
+//! state record names the current revision. The *history* has an entry for each recent deploy, which names the revision
+//! before that deploy, so that a rollback can return to it.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +45,7 @@ impl StateBucket {
 }
 
 impl<'a> Revisions<'a> {
-    /// Says where the revision of these stored records is.
+    /// Returns where the current revision is stored, according to the records of the stack and its nested stacks.
     pub fn source<'r>(
         self,
         records: impl IntoIterator<Item = (&'r StackPath, &'r Record)>,
@@ -108,7 +112,7 @@ impl<'a> Revisions<'a> {
         Ok(listed)
     }
 
-    /// Returns what [`Self::list`] and [`Self::list_nested`] do.
+    /// Returns the results of [`Self::list`] and [`Self::list_nested`] together.
     pub async fn list_all(self) -> Result<Vec<StoredObject>> {
         futures::try_join!(self.list(), self.list_nested()).map(|(own, nested)| [own, nested].concat())
     }
@@ -119,8 +123,8 @@ impl<'a> Revisions<'a> {
         Ok(found)
     }
 
-    /// Returns those of the listed versions that neither the stored records nor the history need. If entries of the history are
-    /// among them, it notes that first.
+    /// Returns the `listed` versions that neither the records nor the history need any more. If that drops entries of
+    /// the history, it first writes the marker that says that the history is incomplete.
     pub async fn obsolete(
         self,
         mut listed: Vec<StoredObject>,
@@ -128,6 +132,7 @@ impl<'a> Revisions<'a> {
     ) -> Result<Vec<StoredObject>> {
         let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
         let history = history::from_object_keys(current, self.prefix).remove(self.key).unwrap_or_default();
+
         let (dropped, kept) = match records.revision() {
             Some(digest) => history.split_expired(&digest, self.kept),
             None => (&[][..], &history.entries[..]),
@@ -136,6 +141,7 @@ impl<'a> Revisions<'a> {
             let marker = history::trimmed_marker(self.key, self.prefix);
             self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await?;
         }
+
         let dropped: Vec<String> =
             dropped.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
         let is_needed = |object_key: &String| match history::owner(object_key, self.prefix) {
@@ -149,7 +155,8 @@ impl<'a> Revisions<'a> {
         Ok(listed)
     }
 
-    /// Deletes the objects of a stack that a deploy removes. Its history and the revisions in it stay if a rollback could bring it back.
+    /// Deletes the objects of a stack that a deploy has removed. If the stack was ever deployed, its history and the
+    /// revisions in it stay, so that a rollback can bring the stack back.
     pub async fn delete_all_but_history(self) -> Result<()> {
         let mut listed = self.list_all().await?;
         let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
@@ -191,7 +198,7 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &object_key, format::write(entry), Condition::Always).await.map(drop)
     }
 
-    /// Notes in the last entry, if it is that of this run, that the run has rolled the stack back.
+    /// Marks the last entry of the history as rolled back, if that entry belongs to this run.
     pub async fn mark_rolled_back(self, run: &str) -> Result<()> {
         let Some(key) = self.history().await?.entries.pop().filter(|key| key.run == run) else {
             return Ok(());

@@ -1,4 +1,9 @@
-//! Reads and writes the documents of a run in the runs bucket. See [`cdkd_core::run`].
+//! Reads and writes the working files of a run, its *documents*, in the runs bucket. See [`cdkd_core::run`].
+//!
+//! The steps of a run are separate Lambda invocations, and Step Functions passes only small payloads between them. So a
+//! step writes a document such as `plan.json`, and adds its digest to the payload: a [`Run`] or a [`StackRef`]. The
+//! methods named `read…` check that digest. Those named `own…` have no digest, and check that this execution wrote the
+//! document.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -29,7 +34,8 @@ use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 /// How many templates of a stack are read or written at the same time.
 const IN_FLIGHT: usize = 32;
 
-/// A document of so many bytes stays in memory. Otherwise each step of each stack would read the list of all stacks.
+/// A document with more bytes than this is cached in memory. Otherwise each step of each stack would read the list of
+/// all stacks again.
 const LONG: usize = 30_000;
 
 /// The last long document of each type that a process has read, with its digest.
@@ -63,8 +69,8 @@ impl RunsBucket {
         RunDocuments { runs: self, run }
     }
 
-    /// Returns when somebody has last [cancelled](run::cancellation) a run. A look that fails must not fail the run, and the next one
-    /// follows soon.
+    /// Returns when the run was last [cancelled](run::cancellation), if it was. A failed check is only logged, because
+    /// it must not fail the run, and the next check follows soon.
     pub async fn cancelled_at(&self, run: &Run) -> Option<Timestamp> {
         let marker = run::cancellation::marker(&run.name);
         match self.aws.store.find(&self.settings.uploads_bucket(), &marker).await {
@@ -102,8 +108,8 @@ impl RunDocuments<'_> {
     pub async fn read<D: Document + 'static>(&self) -> Result<Rc<D>> {
         let key = self.run.document(D::NAME);
         let digest = self.run.documents.get(D::NAME);
-        if let Some(known) = self.known() {
-            return Ok(known);
+        if let Some(cached) = self.cached() {
+            return Ok(cached);
         }
         let body = self.body(&key).await?;
         let document = Rc::new(run::read::<D>(&key, &body, digest)?);
@@ -116,7 +122,7 @@ impl RunDocuments<'_> {
     }
 
     /// Returns a long document about the whole run, if this process has read it before.
-    fn known<D: Document + 'static>(&self) -> Option<Rc<D>> {
+    fn cached<D: Document + 'static>(&self) -> Option<Rc<D>> {
         let (digest, document) = self.runs.aws.long_documents.0.borrow().get(D::NAME)?.clone();
         if self.run.documents.get(D::NAME) == Some(&digest) { document.downcast().ok() } else { None }
     }
@@ -130,31 +136,32 @@ impl RunDocuments<'_> {
         self.read().await.map(Some)
     }
 
-    /// Returns what [`Prepared::locks`] has to say after a scan.
+    /// Returns the `ETag`s of the locks that a scan has found to be cdkd's own, for [`Prepared::locks`].
     pub fn known_locks(&self) -> Vec<String> {
         self.runs.aws.known_locks.borrow().iter().cloned().collect()
     }
 
-    /// Tells later scans of this process which locks `prepare` has read. Without that, they read them again.
+    /// Loads the `ETag`s of the locks that the step `prepare` has read, so that scans in this process skip these locks.
     pub async fn recall_locks(&self) {
         if let Ok(Some(prepared)) = Box::pin(self.read_if_written::<Prepared>()).await {
             self.runs.aws.known_locks.borrow_mut().extend(prepared.locks.iter().cloned());
         }
     }
 
-    /// Does the same for a step that seldom scans. That is worth a read only if the run has many locks.
+    /// Like [`Self::recall_locks`], for a step that seldom scans. The extra read pays off only if the run has many
+    /// locks.
     pub async fn recall_locks_of_large_run(&self) {
         if self.run.documents.contains_key(WaveQueue::NAME) {
             self.recall_locks().await;
         }
     }
 
-    /// Reads the names by which people know the resources of the run.
+    /// Reads the CDK construct paths of the run's resources, for messages.
     pub async fn constructs(&self) -> Result<Rc<Constructs>> {
         Ok(self.read_if_written().await?.unwrap_or_default())
     }
 
-    /// Adds to an error about a resource which construct that is, if this can be found out.
+    /// Adds the construct path to an error about a resource, if the path is known.
     pub async fn locate(&self, error: Error) -> Error {
         Box::pin(self.constructs()).await.unwrap_or_default().locate(error)
     }
@@ -181,9 +188,9 @@ impl RunDocuments<'_> {
         run::read(key, &self.body(key).await?, digest)
     }
 
-    /// Does work on a stack, and meanwhile reads its templates and the documents about it whose names are `wanted`. They are
-    /// checked when they are used. One that has not been read by then is read again, and the work never waits for
-    /// one that it does not use.
+    /// Awaits `work`, and meanwhile prefetches the stack's templates and those of its documents whose names are
+    /// `wanted`. Their digests are checked when they are used. `work` never waits for the prefetch: it reads a document
+    /// itself if that has not arrived yet.
     pub async fn while_reading_ahead<T>(
         &self,
         stack: &StackRef,
@@ -198,7 +205,7 @@ impl RunDocuments<'_> {
 
     async fn read_ahead(&self, stack: &StackRef, wanted: fn(&str) -> bool) {
         let templates = async {
-            if let Some(config) = self.known::<RunConfig>() {
+            if let Some(config) = self.cached::<RunConfig>() {
                 return self.read_templates_ahead(&config, &stack.key()).await;
             }
             let object_key = self.run.document(RunConfig::NAME);
@@ -211,8 +218,10 @@ impl RunDocuments<'_> {
             }
         };
         let names = stack.documents.keys().filter(|name| wanted(name));
-        let documents =
-            concurrently(UNLIMITED, names.map(|name| self.keep(self.run.stack_document(&stack.key(), name))));
+        let documents = concurrently(
+            UNLIMITED,
+            names.map(|name| self.prefetch(self.run.stack_document(&stack.key(), name))),
+        );
         futures::join!(documents, templates);
     }
 
@@ -221,13 +230,15 @@ impl RunDocuments<'_> {
         let Ok(StackConfig { templates, .. }) = config.deploy().and_then(|task| task.stack(key)) else {
             return;
         };
-        let reads =
-            templates.digests.keys().map(|path| self.keep(templates.key_of(self.run, &path.record_key(key))));
+        let reads = templates
+            .digests
+            .keys()
+            .map(|path| self.prefetch(templates.key_of(self.run, &path.record_key(key))));
         concurrently(IN_FLIGHT, reads).await;
     }
 
     /// Reads an object, and keeps it for its first use.
-    async fn keep(&self, key: String) {
+    async fn prefetch(&self, key: String) {
         if let Ok(Some(body)) = self.find(&key).await {
             self.runs.read_ahead.borrow_mut().insert(key, body);
         }
@@ -295,8 +306,8 @@ impl RunDocuments<'_> {
         Ok(self.run.clone().with_document(D::NAME, digest))
     }
 
-    /// Writes one of several documents of a type about the whole run. Returns its digest, which is too much for the run if
-    /// there are many.
+    /// Writes one of several documents of the same type about the whole run. Returns its digest, and does not add it to
+    /// the run, because many digests would make the payload too large.
     pub async fn write_part<D: Document>(&self, part: &str, document: &D) -> Result<Digest> {
         self.put(&self.run.document(&part_name::<D>(part)), document).await
     }
@@ -306,7 +317,7 @@ impl RunDocuments<'_> {
         self.read_at(&self.run.document(&part_name::<D>(part)), Some(digest)).await
     }
 
-    /// Reads the last of several documents of a type, each of which has its digest as the name of its part.
+    /// Reads the latest of several documents of the same type that have their digests in their names.
     pub(crate) async fn read_by_digest<D: Document>(&self) -> Result<D> {
         let digest = self.run.documents.get(D::NAME);
         let part = digest.map(Digest::to_string).unwrap_or_default();

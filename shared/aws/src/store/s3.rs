@@ -1,4 +1,8 @@
-//! The requests that the [`Store`](super::Store) makes for documents, and how they are sent to S3.
+//! Sends the requests of the [`Store`](super::Store) to S3 through the AWS SDK.
+//!
+//! [`ObjectApi`] lists the S3 operations that the store needs, so that the simulation can replace S3. The
+//! implementation here sends each request to the region of its bucket, with `ExpectedBucketOwner`, and returns failures
+//! unchanged.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -43,19 +47,19 @@ pub trait ObjectApi {
     /// Deletes an object if it has this `ETag`.
     fn delete<'a>(&'a self, bucket: &'a str, key: &'a str, etag: &'a str) -> Response<'a, ()>;
 
-    /// Deletes up to 1,000 objects or versions. Returns the first key that stays, with the reason.
+    /// Deletes up to 1,000 objects or versions. Returns the first key that could not be deleted, with the reason.
     fn delete_all<'a>(
         &'a self,
         bucket: &'a str,
-        doomed: Vec<Version>,
+        to_delete: Vec<Version>,
     ) -> Response<'a, Option<(String, String)>>;
 
-    /// Returns a page with at most so many objects, and the token for the next page.
+    /// Returns a page with at most `max_keys` objects, and the token for the next page.
     fn list<'a>(
         &'a self,
         bucket: &'a str,
         prefix: &'a str,
-        most: Option<i32>,
+        max_keys: Option<i32>,
         token: Option<String>,
     ) -> Response<'a, (Vec<Listed>, Option<String>)>;
 
@@ -67,7 +71,7 @@ pub trait ObjectApi {
         token: Option<String>,
     ) -> Response<'a, (Vec<String>, Option<String>)>;
 
-    /// Returns the page that follows a version.
+    /// Returns one page of the versions below a prefix, starting after the version `after`.
     fn list_versions<'a>(
         &'a self,
         bucket: &'a str,
@@ -154,9 +158,9 @@ impl S3 {
 
     async fn locate(&self, bucket: &str) -> Result<Client, Failure> {
         // The name of the bucket is in the path, because a host name with it would belong to another region.
-        let asking = Client::from_conf(Builder::from(&self.config).force_path_style(true).build());
+        let client = Client::from_conf(Builder::from(&self.config).force_path_style(true).build());
         let response =
-            asking.get_bucket_location().bucket(bucket).expected_bucket_owner(&self.account).send().await;
+            client.get_bucket_location().bucket(bucket).expected_bucket_owner(&self.account).send().await;
         let region = match response {
             Ok(response) => {
                 region_of(response.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
@@ -191,7 +195,7 @@ impl ObjectApi for S3 {
             // `collect` would need the memory twice.
             let mut body = Vec::with_capacity(usize::try_from(bytes(response.content_length)).unwrap_or(0));
             while let Some(piece) = response.body.next().await {
-                body.extend_from_slice(&piece.map_err(|error| unread(&error))?);
+                body.extend_from_slice(&piece.map_err(|error| body_failure(&error))?);
             }
             let size =
                 response.content_range.as_deref().and_then(|range| range.rsplit('/').next()?.parse().ok());
@@ -257,10 +261,10 @@ impl ObjectApi for S3 {
     fn delete_all<'a>(
         &'a self,
         bucket: &'a str,
-        doomed: Vec<Version>,
+        to_delete: Vec<Version>,
     ) -> Response<'a, Option<(String, String)>> {
         Box::pin(async move {
-            let objects = doomed
+            let objects = to_delete
                 .into_iter()
                 .map(|(key, id)| ObjectIdentifier::builder().key(key).set_version_id(id).build());
             let batch = objects
@@ -281,12 +285,12 @@ impl ObjectApi for S3 {
         &'a self,
         bucket: &'a str,
         prefix: &'a str,
-        most: Option<i32>,
+        max_keys: Option<i32>,
         token: Option<String>,
     ) -> Response<'a, (Vec<Listed>, Option<String>)> {
         Box::pin(async move {
             let request = self.client(bucket).await?.list_objects_v2().bucket(bucket).prefix(prefix);
-            let request = request.set_max_keys(most).set_continuation_token(token);
+            let request = request.set_max_keys(max_keys).set_continuation_token(token);
             let response = request.expected_bucket_owner(&self.account).send().await;
             let page = response.map_err(|error| Failure::from_sdk(&error))?;
             let objects = page.contents.unwrap_or_default().into_iter().map(Listed::from);
@@ -362,7 +366,7 @@ fn timestamp(time: Option<DateTime>) -> Timestamp {
     time.map_or(Timestamp::EPOCH, |time| Timestamp::from_secs(time.secs()))
 }
 
-fn unread(error: &ByteStreamError) -> Failure {
+fn body_failure(error: &ByteStreamError) -> Failure {
     Failure::unanswered("", error.to_string())
 }
 

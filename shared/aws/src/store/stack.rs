@@ -1,12 +1,13 @@
-//! One invocation's work on a stack, whose record, lock and journal are in S3.
+//! Lets one Lambda invocation work on a stack, while making sure that no other invocation does.
 //!
-//! A [`Session`] is the time that an invocation spends under the lock of its run. `Session::enter` checks
-//! that the run holds the lock, stores a fence, and waits until no earlier invocation can still be running.
-//! While the invocation works, it renews the fence every few seconds. If it cannot, its work is dropped in the
-//! middle, as if Lambda had ended the function (requirement L16). `Session::leave` stores that the invocation
-//! has ended. Every write of a record depends on the `ETag` of the one before, and every object of the
-//! journal is created with `If-None-Match: *`. An invocation that loses either race stops before its next
-//! call (requirements L4, L8, L11).
+//! The run holds the stack's lock, but Lambda may still be running an earlier invocation of the same run. So a
+//! [`Session`] first checks the lock, writes a *fence* (a journal entry that says until when it may work), and waits
+//! until earlier fences have ended. The lock and the fence together are its *lease*. It renews the fence every few
+//! seconds. If it cannot, its work is dropped in the middle, as if Lambda had ended the function (requirement L16). At
+//! the end, it writes to the journal that it has left.
+//!
+//! Every write of a state record is conditional on its `ETag`, and every journal object is created with `If-None-Match:
+//! *`. An invocation that loses either race stops before its next call (requirements L4, L8, L11).
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -33,7 +34,7 @@ pub use cdkd_core::protocol::lock::Taken;
 pub(crate) use cdkd_core::run::Run;
 use cdkd_core::run::RunOperation;
 
-use crate::store::entering::{self, Inside};
+use crate::store::entering::{self, EnteredStack};
 use crate::store::journal::Writer;
 use crate::store::protocol::{LockAndJournal, drive};
 pub use crate::store::stack_records::StackRecordStore;
@@ -41,7 +42,7 @@ use crate::tasks::{UNLIMITED, concurrently};
 use crate::{Invocation, settings, system};
 
 /// How much of its time an invocation keeps for its own work when it waits for others.
-const KEPT: Duration = Duration::from_secs(2);
+const TIME_FOR_OWN_WORK: Duration = Duration::from_secs(2);
 
 /// How many stacks are entered or left, or have their locks renewed, at the same time.
 const AT_ONCE: usize = 16;
@@ -152,20 +153,23 @@ impl Session {
     ) -> Result<T> {
         let enter = stacks.iter().map(|stack| Self::enter(invocation, run, stack));
         let entered = concurrently(AT_ONCE, enter).await;
+
         let mut sessions = Vec::new();
         let mut failed = Vec::new();
-        for one in entered {
-            match one {
+        for result in entered {
+            match result {
                 Ok(session) => sessions.push(session),
                 Err(error) => failed.push(error),
             }
         }
+
         if failed.is_empty() {
             // While the last stacks were entered, the leases of the first ones may have ended.
             let resumed =
                 concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.resume())).await;
             failed.extend(resumed.into_iter().filter_map(Result::err));
         }
+
         let done = match Error::first(failed) {
             Ok(()) => match under_lease(&sessions, Box::pin(work(&sessions))).await {
                 Ok(done) => done,
@@ -177,6 +181,7 @@ impl Session {
             },
             Err(error) => Err(error),
         };
+
         let left = concurrently(AT_ONCE, sessions.iter().map(Session::leave_or_give_up)).await;
         let done = done?;
         Error::first(left.into_iter().filter_map(Result::err).collect()).map(|()| done)
@@ -199,6 +204,7 @@ impl Session {
             unlock_stack(invocation, key, &run.execution, &taken.nonce).await?;
             return Err(error);
         }
+
         let stack = StackRef { nonce: Some(taken.nonce), ..StackRef::from(key) };
         Self::work_and_close(invocation, run, &stack, async |session| {
             if !session.found.changes.is_empty() {
@@ -231,12 +237,12 @@ impl Session {
     /// Checks that the run holds the lock, renews it, stores a fence, and waits for earlier invocations.
     async fn enter(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Self> {
         let lease = lease(invocation, run, stack.key(), stack.nonce.clone().unwrap_or_default(), "")?;
-        let inside = entering::enter(invocation, &lease, stack.journal).await?;
-        let renewed = inside.0.renewed;
+        let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
+        let renewed = entered_stack.entered.renewed;
         let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
-        let session = Self { had_record, ..Self::new(invocation, run, lease, inside) };
+        let session = Self { had_record, ..Self::new(invocation, run, lease, entered_stack) };
         if renewed {
-            session.renew_waiting().await;
+            session.renew_locks_of_other_stacks().await;
         }
         Ok(session)
     }
@@ -244,7 +250,7 @@ impl Session {
     /// Renews the locks of the run's other stacks, because nobody else does so while they wait for this one
     /// (requirement L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
     /// that it is lost.
-    async fn renew_waiting(&self) {
+    async fn renew_locks_of_other_stacks(&self) {
         let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;
         let stacks = config.map(|config| config.stacks()).unwrap_or_default();
         let renewals = stacks.into_iter().filter(|stack| *stack != self.key).map(|key| async move {
@@ -268,20 +274,20 @@ impl Session {
         work: impl AsyncFnOnce(&Self, StackRecordStore) -> Result<T>,
     ) -> Result<(T, u64)> {
         let lease = lease(invocation, run, key.clone(), taken.nonce.clone(), stack_id)?;
-        let inside = entering::take_over(invocation, &lease, taken.over).await?;
-        let session = Self::new(invocation, run, lease, inside);
+        let entered_stack = entering::take_over(invocation, &lease, taken).await?;
+        let session = Self::new(invocation, run, lease, entered_stack);
         let records = session.record().await?;
         let done = under_lease(std::slice::from_ref(&session), Box::pin(work(&session, records))).await?;
         if done.is_ok() {
-            session.leave(true).await?;
+            session.leave_with_checkpoint().await?;
         } else {
-            session.retreat().await?;
+            session.leave_unchanged().await?;
         }
         Ok((done?, session.journal.next()))
     }
 
-    fn new(invocation: &Invocation, run: &Run, lease: Lease, inside: Inside) -> Self {
-        let (entered, records) = inside;
+    fn new(invocation: &Invocation, run: &Run, lease: Lease, entered_stack: EnteredStack) -> Self {
+        let EnteredStack { entered, records } = entered_stack;
         let Entered { found, now, next, until, .. } = entered;
         Self {
             invocation: invocation.clone(),
@@ -299,12 +305,13 @@ impl Session {
 
     /// Reads the records of the stack and its nested stacks, and applies the changes of the journal to them.
     ///
-    /// Fails if somebody has deleted or replaced one during the run. Its next write would make the rest look like the whole stack.
+    /// Fails if somebody has deleted or replaced a record during the run. Saving it would record only the resources of
+    /// this run, as if they were the whole stack.
     pub async fn record(&self) -> Result<StackRecordStore> {
         self.checked_record(self.had_record).await
     }
 
-    /// Does the same as [`Session::record`] for a step that may not know how the run has begun.
+    /// Like [`Session::record`], for a step that does not know whether the stack had a record when the run began.
     pub async fn record_of_any_run(&self) -> Result<StackRecordStore> {
         self.checked_record(true).await
     }
@@ -335,18 +342,14 @@ impl Session {
         Entry::End { invocation: self.lease.invocation.clone() }
     }
 
-    /// Stores that this invocation has ended. With `saved`, all of its work is on record, and the next
-    /// invocation does not have to read what came before.
-    async fn leave(&self, saved: bool) -> Result<()> {
-        let mut entries = vec![self.end()];
-        if saved {
-            entries.push(self.journal.checkpoint());
-        }
-        self.journal.append(entries).await
+    /// Stores that this invocation has ended with all of its work recorded. The checkpoint spares the next invocation
+    /// from reading the earlier entries.
+    async fn leave_with_checkpoint(&self) -> Result<()> {
+        self.journal.append(vec![self.end(), self.journal.checkpoint()]).await
     }
 
     async fn leave_or_give_up(&self) -> Result<()> {
-        let left = self.leave(true).await;
+        let left = self.leave_with_checkpoint().await;
         if left.is_err() {
             self.give_up().await;
         }
@@ -379,9 +382,9 @@ impl Session {
 
     /// Ends the work of an invocation that has changed nothing. If it has created the journal, the journal is
     /// removed.
-    async fn retreat(&self) -> Result<()> {
+    async fn leave_unchanged(&self) -> Result<()> {
         if self.found.next > 0 {
-            return self.leave(false).await;
+            return self.journal.append(vec![self.end()]).await;
         }
         self.journal.renew_if_due().await?;
         let settings = &self.invocation.settings;
@@ -416,7 +419,7 @@ fn lease(invocation: &Invocation, run: &Run, key: RecordKey, nonce: String, stac
         nonce,
         invocation: settings::nonce()?,
         deadline: invocation.deadline,
-        wait_until: invocation.deadline - KEPT,
+        wait_until: invocation.deadline - TIME_FOR_OWN_WORK,
         stack_id: stack_id.to_owned(),
     })
 }

@@ -1,5 +1,8 @@
-//! Reads and writes the records of a stack and of the stacks nested in it. Each record is written only if it
-//! still has the `ETag` of the last read or write. [`cdkd_core::state::stack_records`] decides the order.
+//! Loads and saves the state records of one stack and its nested stacks, while a run holds the stack's lock.
+//!
+//! [`cdkd_core::state::stack_records`] decides which records to write, and in which order. This module remembers the
+//! `ETag` of each record from its last read or write, and makes every write conditional on it. So a run notices if
+//! anybody else has changed a record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -19,7 +22,7 @@ use crate::{Invocation, settings};
 #[derive(Clone, Debug, Default)]
 struct RecordTags {
     etag: Option<String>,
-    /// The `ETag` of the record where version 1 stored it. The next write moves the record from there.
+    /// The `ETag` of a record at the old location of format version 1. The next write moves the record.
     legacy: Option<String>,
 }
 
@@ -29,10 +32,10 @@ pub struct StackRecordStore {
     records: stack_records::StackRecords,
     tags_by_path: BTreeMap<StackPath, RecordTags>,
     /// The paths of the records that were deleted here.
-    gone: BTreeSet<StackPath>,
+    deleted: BTreeSet<StackPath>,
     /// Whether the history says that the last deploy has failed. Only the first invocation of a run knows that.
     pub has_failed_deploy: bool,
-    /// Whether somebody else may have put one of the records there, and nobody has examined that.
+    /// Whether somebody else may have overwritten one of the records, which still has to be checked.
     pub(super) is_doubtful: bool,
 }
 
@@ -102,7 +105,7 @@ impl StackRecordStore {
             invocation: invocation.clone(),
             records,
             tags_by_path,
-            gone: BTreeSet::new(),
+            deleted: BTreeSet::new(),
             has_failed_deploy: false,
             is_doubtful,
         }
@@ -157,15 +160,15 @@ impl StackRecordStore {
     pub fn index(&self) -> Pending<'_, Option<String>> {
         Box::pin(async move {
             let mut records: Vec<(RecordKey, Option<&Record>)> = self
-                .gone
+                .deleted
                 .iter()
                 .filter(|path| !path.is_root())
                 .map(|path| (self.key_of(path), None))
                 .collect();
-            let root_is_there = self.stored(&StackPath::ROOT).is_some();
+            let root_exists = self.stored(&StackPath::ROOT).is_some();
             for (path, own) in self.own() {
-                let there = !path.is_root() || root_is_there;
-                records.push((self.key_of(path), there.then_some(own)));
+                let exists = !path.is_root() || root_exists;
+                records.push((self.key_of(path), exists.then_some(own)));
             }
             self.invocation.index.update(&self.key_of(&StackPath::ROOT), &records).await
         })
@@ -180,25 +183,29 @@ impl StackRecordStore {
         record.touch(settings::now());
         let settings = &self.invocation.settings;
         let store = &self.invocation.aws.store;
-        let at = key.state(&settings.prefix);
+
+        let object_key = key.state(&settings.prefix);
         let record_tags = self.tags_by_path.entry(path.to_owned()).or_default();
         let condition = record_tags.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
-        let written = match store.put(&settings.state_bucket, &at, record.to_bytes(), condition).await {
-            // Only the response may be lost. Without the new `ETag`, each later write of this invocation would fail.
+        let written = match store.put(&settings.state_bucket, &object_key, record.to_bytes(), condition).await
+        {
+            // The write may have succeeded although its response was lost. Without the new `ETag`, each later write of
+            // this invocation would fail.
             Err(error) if error.code() == Code::ServiceUnavailable => {
-                match store.get(&settings.state_bucket, &at).await {
+                match store.get(&settings.state_bucket, &object_key).await {
                     Ok(Some(found)) if found.body == record.to_bytes() => Written::Yes(found.etag),
                     _ => return Err(error),
                 }
             }
             written => written?,
         };
+
         match written {
             Written::Yes(etag) => record_tags.etag = Some(etag),
             Written::Lost | Written::Gone => return Err(conflict(&key)),
         }
         if let Some(etag) = record_tags.legacy.take() {
-            // The record has moved. Since the write above, only its new place counts.
+            // The record is now at its current location, so the copy at the old one is deleted.
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }
         Ok(record)
@@ -206,7 +213,7 @@ impl StackRecordStore {
 
     /// Deletes the record of the stack at a path.
     async fn remove(&mut self, path: &StackPath) -> Result<()> {
-        self.gone.insert(path.to_owned());
+        self.deleted.insert(path.to_owned());
         let Some(record_tags) = self.tags_by_path.remove(path) else { return Ok(()) };
         let key = self.key_of(path);
         let settings = &self.invocation.settings;

@@ -1,4 +1,7 @@
-//! The state bucket, from which the stores of records, revisions and derived documents are made.
+//! The state bucket. Other modules add the methods that return its records, revisions and log.
+//!
+//! This file writes the *derived* documents: caches such as `exports.json` and `references.json`, which all runs share
+//! and which can be rebuilt from the state records. Only their latest version is kept.
 
 use std::rc::Rc;
 
@@ -38,14 +41,14 @@ impl StateBucket {
     ) -> Result<bool> {
         let store = &self.aws.store;
         let bucket = &self.settings.state_bucket;
-        let mut is_there = false;
+        let mut has_existed = false;
         let is_written = store
             .change(bucket, key, async |body| {
-                is_there = body.is_some();
+                has_existed = body.is_some();
                 change(body).await
             })
             .await?;
-        if is_written && is_there {
+        if is_written && has_existed {
             // Old versions are removed, so that they do not pile up (requirement L10).
             store.purge(bucket, key, true).await?;
         }
