@@ -1,4 +1,5 @@
-//! Checks that an alarm fails the deploy that watches it, and that the cloud is then as it was before, apart from retained resources.
+//! Checks deploys that watch a CloudWatch alarm. If the alarm goes off, the deploy has to fail and roll back all its
+//! stacks. The account then has to be as before, apart from new resources that their templates retain.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +21,12 @@ impl Scene<'_> {
         {
             return Ok(());
         }
+
         let what = (Invariant::GuardsHold, "a deploy succeeds although its alarm has gone off");
         ensure(!run.has_succeeded(), what, || format!("{:?}", run.outcomes))?;
-        // What an earlier run has left half done is finished or mended first, and stays so.
+
+        // The run first finishes or repairs the work of an earlier run, and does not undo that. So only stacks without
+        // unfinished work can be compared.
         let members = self.checker.members(run);
         let was_at_rest =
             |stack: &StackName| self.checker.is_settled(*stack) && !self.before.stack(*stack).has_journal;
@@ -31,6 +35,7 @@ impl Scene<'_> {
         if !intent.options.rollback || is_denied || !members.iter().all(was_at_rest) {
             return Ok(());
         }
+
         self.check_cloud_is_as_before(run)?;
         STACKS.into_iter().try_for_each(|stack| self.check_stack_is_as_before(run, stack))
     }
@@ -55,6 +60,7 @@ impl Scene<'_> {
             let resources = view.resources.iter().filter(|(id, _)| !is_exempt(id));
             resources.map(|(_, resource)| (resource.serial, resource.comparable_properties())).collect()
         };
+
         let before = comparable(self.before);
         let after = comparable(self.after);
         let other = before.keys().chain(after.keys()).find(|serial| before.get(serial) != after.get(serial));
@@ -75,6 +81,7 @@ impl Scene<'_> {
             as_before("a stack publishes something else after an alarm"),
             || format!("{stack}: {published:?}"),
         )?;
+
         let mut ids = after.ids.clone();
         ids.retain(|_, id| !self.is_new_and_retained(id));
         let was_moving = self.checker.members(run).iter().any(|member| self.before.stack(*member).is_moving);

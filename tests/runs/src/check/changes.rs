@@ -1,4 +1,8 @@
-//! Checks what the runs have done to resources: whose they were, with which role, whether that was allowed, and the rollback.
+//! Checks each create, update and delete that reached the simulated AWS: the resource has to belong to the acting
+//! stack, the role and region have to be right, and rules and plans have to allow the change.
+//!
+//! It also checks the outcome of each stack: what a rolled back stack publishes, and what a destroy leaves. In the
+//! simulation, queues stand for *stores*, the resources with data.
 
 use super::things::is_about_thing;
 use super::{Checked, Invariant, Scene, ensure};
@@ -13,17 +17,20 @@ use crate::synthesis::role_name;
 impl Scene<'_> {
     pub(super) fn check_changes(&self) -> Checked {
         for change in self.changes.iter().filter(|change| change.actor.stack != IMPORTER) {
-            let run = self.runs.iter().find(|run| {
-                change.actor.execution.as_ref().is_none_or(|execution| *execution == run.execution)
-            });
-            if let (Some(run), Ok(stack)) =
-                (run.filter(|run| run.intent.command != Command::Other), change.actor.stack.parse())
+            // CloudFormation and other tools act without an execution. Their changes belong to the first run.
+            let execution = change.actor.execution.as_ref();
+            let run =
+                self.runs.iter().find(|run| execution.is_none_or(|execution| *execution == run.execution));
+            if let Some(run) = run
+                && run.intent.command != Command::Other
+                && let Ok(stack) = change.actor.stack.parse()
             {
                 self.check_change(run, stack, change)?;
             }
         }
-        for (stack, runs) in STACKS.map(|stack| (stack, self.runs_of(stack))) {
-            if let &[run] = runs.as_slice() {
+
+        for stack in STACKS {
+            if let &[run] = self.runs_of(stack).as_slice() {
                 self.check_published_values(run, stack)?;
                 self.check_destroy(run, stack)?;
                 self.check_retired(run, stack)?;
@@ -33,7 +40,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// A deploy that refuses the loss of data puts no new queue in the place of an old one, even if that is retained.
+    /// A deploy that refuses data loss must not replace a queue with a new, empty one, even if the old queue is
+    /// retained.
     fn check_empty_stores(&self, run: &Run, stack: StackName) -> Checked {
         if self.runs.len() > 1 || run.outcome(stack) != "deployed" || !Self::refuses_loss(run) {
             return Ok(());
@@ -98,6 +106,7 @@ impl Scene<'_> {
             ownership("a stack acts in another region"),
             detail,
         )?;
+
         let Ok(serial) = change.result else { return Ok(()) };
         if is_about_thing(change) {
             return Ok(());
@@ -108,16 +117,17 @@ impl Scene<'_> {
             detail,
         )?;
         let before = self.before.resources.get(&change.id).filter(|resource| resource.serial == serial);
-        let rule = self
-            .checker
-            .rule
-            .filter(|(_, ruled)| *ruled == stack && !change.actor.recovers)
-            .map(|(rule, _)| rule);
+
+        let rule = match self.checker.rule {
+            Some((rule, ruled_stack)) if ruled_stack == stack && !change.actor.recovers => Some(rule),
+            _ => None,
+        };
         let is_allowed = rule.is_none_or(|rule| self.is_permitted(run, rule));
         ensure(is_allowed, (Invariant::GuardsHold, "a run changes a resource against a rule"), detail)?;
         if !change.actor.recovers {
             self.check_is_planned(run, stack, change)?;
         }
+
         let Some(before) = before else {
             return Ok(());
         };
@@ -129,18 +139,20 @@ impl Scene<'_> {
             ownership("a resource is deleted that was to stay"),
             detail,
         )?;
+
         let has_alarm = run.failure.as_ref().is_some_and(|failure| failure.code == "AlarmTriggered");
         ensure(
             !has_alarm,
             (Invariant::GuardsHold, "a resource is deleted although an alarm has gone off"),
             detail,
         )?;
-        // After a run that died, a plan cannot know what that has done.
+        // A plan cannot know what an overlapping run, or an earlier run that died, has done.
         if self.runs.len() > 1
             || self.checker.members(run).iter().any(|member| self.before.stack(*member).has_journal)
         {
             return Ok(());
         }
+
         let bound = |what| (Invariant::PlanIsAnUpperBound, what);
         let is_data =
             before.type_name == QUEUE && self.before.stack(stack).ids.values().any(|id| *id == change.id);
@@ -149,20 +161,22 @@ impl Scene<'_> {
         ensure(!(is_data && is_refused), bound("data is lost although that is refused"), detail)
     }
 
-    /// A stack acts with the role of the version that it deploys. What a failed deploy has left may be handled with the role of that.
+    /// Whether a change uses an acceptable role. A stack acts with the role of the version that it deploys. It may
+    /// clean up after a failed deploy with the role of that deploy.
     fn may_act_as(&self, run: &Run, stack: StackName, change: &Change) -> bool {
-        let of = |run: &Run| run.intent.versions.get(&stack).map(|version| &self.checker.versions[*version]);
-        let mut versions = Vec::from_iter(of(run).or(self.checker.published(stack)));
+        let deployed_by =
+            |run: &Run| run.intent.versions.get(&stack).map(|version| &self.checker.versions[*version]);
+        let mut versions = Vec::from_iter(deployed_by(run).or(self.checker.published(stack)));
         if change.actor.recovers || run.intent.command == Command::Destroy || versions.is_empty() {
             versions.extend(self.checker.traces(stack));
         }
-        if change.actor.recovers || of(run).is_none() {
-            versions.extend(self.runs.iter().filter_map(of));
+        if change.actor.recovers || deployed_by(run).is_none() {
+            versions.extend(self.runs.iter().filter_map(deployed_by));
         }
         let known = self.checker.known(stack);
-        let has_lost_role = of(run).is_none() && (known.was_released || known.is_of_tool);
+        let has_lost_role = deployed_by(run).is_none() && (known.was_released || known.is_of_tool);
         let may_be_back_without_role = known.has_released_revision
-            && (of(run).is_none() || run.intent.is_rollback())
+            && (deployed_by(run).is_none() || run.intent.is_rollback())
             && change.actor.role == role_name(None);
         // A stack that has left its app and stays for a retired export has no version.
         has_lost_role
@@ -190,6 +204,7 @@ impl Scene<'_> {
         ensure(are_equal, as_before("the outputs differ"), || {
             format!("{stack}: {:?} and {:?}", before.exports, after.exports)
         })?;
+
         let before = self.before.proxied(stack);
         let after = self.after.proxied(stack);
         // A fault may keep exports that nobody imports from coming back.
@@ -210,7 +225,7 @@ impl Scene<'_> {
         })
     }
 
-    /// What a stack keeps only for a retired export moves only if a mapping file says so.
+    /// A resource that a stack keeps only for a retired export may move only if a mapping file lists it.
     fn check_retired(&self, run: &Run, stack: StackName) -> Checked {
         let before = self.before.stack(stack);
         let known = self.checker.known(stack);
@@ -220,24 +235,23 @@ impl Scene<'_> {
         if !known.attempts.is_empty() || before.has_journal {
             return Ok(());
         }
-        let is_kept = |(path, id): &(&String, &String)| {
-            published.resources.iter().all(|(slot, resource)| resource.path(*slot) != **path)
-                && before
-                    .retired
-                    .iter()
-                    .any(|export| known.origins.get(export).is_some_and(|ids| ids.contains(*id)))
-                && !run.intent.listed.contains(&format!("{stack}.{path}"))
-        };
-        let has_moved = |(path, id): &(&String, &String)| {
-            STACKS.iter().any(|other| {
-                self.after
-                    .stack(*other)
-                    .ids
-                    .iter()
-                    .any(|entry| entry.1 == *id && (*other, entry.0) != (stack, *path))
-            })
-        };
-        let moved = before.ids.iter().filter(is_kept).find(has_moved);
+
+        let mut moved = None;
+        for (path, id) in &before.ids {
+            let is_in_template =
+                published.resources.iter().any(|(slot, resource)| resource.path(*slot) == *path);
+            let is_behind_retired_export = before
+                .retired
+                .iter()
+                .any(|export| known.origins.get(export).is_some_and(|ids| ids.contains(id)));
+            let is_listed = run.intent.listed.contains(&format!("{stack}.{path}"));
+
+            if !is_in_template && is_behind_retired_export && !is_listed && self.is_elsewhere(id, stack, path)
+            {
+                moved = Some((path, id));
+                break;
+            }
+        }
         ensure(
             moved.is_none(),
             (Invariant::Ownership, "the resource of a retired export is taken for a new one"),
@@ -245,6 +259,19 @@ impl Scene<'_> {
         )
     }
 
+    /// Whether any stack has the resource `id` after the runs, other than `stack` at `path`.
+    fn is_elsewhere(&self, id: &str, stack: StackName, path: &str) -> bool {
+        for other in STACKS {
+            for (other_path, other_id) in &self.after.stack(other).ids {
+                if other_id == id && (other != stack || other_path != path) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// The status has to say whether a stack is half destroyed, and a destroyed stack has to leave nothing behind.
     fn check_destroy(&self, run: &Run, stack: StackName) -> Checked {
         let after = self.after.stack(stack);
         let outcome = run.outcome(stack);
@@ -261,10 +288,13 @@ impl Scene<'_> {
         // A follower that holds no old value is left alone, and counts as unchanged.
         let is_deployed =
             outcome == "deployed" || outcome == "unchanged" && run.intent.versions.contains_key(&stack);
-        let is_true = if after.is_being_destroyed { !is_deployed } else { !is_half_gone };
-        ensure(is_true, (Invariant::SuccessMeansTheTemplate, "the status is wrong about a destroy"), || {
-            stack.to_string()
-        })?;
+        let is_status_right = if after.is_being_destroyed { !is_deployed } else { !is_half_gone };
+        ensure(
+            is_status_right,
+            (Invariant::SuccessMeansTheTemplate, "the status is wrong about a destroy"),
+            || stack.to_string(),
+        )?;
+
         if outcome != "destroyed" {
             return Ok(());
         }

@@ -1,11 +1,15 @@
-//! Checks what stacks do before their producers have ended, from the order of the changes in the cloud.
+//! Checks *early creates*: a new stack may create some resources before the stacks that it depends on (its *producers*)
+//! are deployed. The checker recognizes them by the order of the changes in the simulated AWS.
+//!
+//! Only passive resources, here queues, may start early. A stack must wait at a *barrier*: a producer that it depends
+//! on without taking a value, or any producer if it looks up a parameter.
 
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{Stack, StackName};
 use crate::aws::cloud::{Change, Operation, QUEUE};
 use crate::run::{Command, Run};
 
-/// A create that has come before the last create of a stack on which its own depends.
+/// A create in `stack` that happened before the last create in its `producer`.
 struct EarlyCreate<'s> {
     change: &'s Change,
     stack: StackName,
@@ -13,7 +17,7 @@ struct EarlyCreate<'s> {
 }
 
 impl Scene<'_> {
-    /// Returns the outcomes of the stacks that have started early.
+    /// Checks all early creates, and returns the outcomes of the stacks that have started early.
     pub(super) fn check_early_creates(&self) -> Result<Vec<String>, super::Violation> {
         let mut outcomes = Vec::new();
         for run in self.runs.iter().filter(|run| run.intent.command == Command::Deploy) {
@@ -22,18 +26,22 @@ impl Scene<'_> {
                 self.check_early_create(run, create)?;
             }
             self.check_order_of_rollback(run)?;
+
             creates.dedup_by_key(|create| create.stack);
-            let outcome =
-                |create: &EarlyCreate<'_>| if run.is_stopped { "stopped" } else { run.outcome(create.stack) };
-            outcomes.extend(creates.iter().map(outcome).map(str::to_owned));
+            for create in creates {
+                let outcome = if run.is_stopped { "stopped" } else { run.outcome(create.stack) };
+                outcomes.push(outcome.to_owned());
+            }
         }
         Ok(outcomes)
     }
 
+    /// Returns the template that a run deploys for a stack.
     fn declared(&self, run: &Run, stack: StackName) -> &Stack {
         &self.checker.versions[run.intent.versions[&stack]]
     }
 
+    /// Whether a stack reads an output of `producer`, or imports one of its exports.
     fn takes_values(&self, run: &Run, stack: StackName, producer: StackName) -> bool {
         let own = self.declared(run, stack);
         own.reads().iter().any(|(source, _)| *source == producer)
@@ -55,7 +63,8 @@ impl Scene<'_> {
         let creates = self.own_changes(run, Operation::Create);
         let mut early = Vec::new();
         for &stack in run.intent.versions.keys() {
-            // A stack that existed may create in its clean-up or in its rollback, which come after its consumers.
+            // Only new producers are considered. An existing one may create resources in its clean-up or rollback,
+            // which rightly come after its consumers.
             for &producer in run.intent.versions.keys().filter(|name| !self.before.stack(**name).exists()) {
                 if !self.takes_values(run, stack, producer)
                     && !self.declared(run, stack).depends_on.contains(&producer)
@@ -93,7 +102,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// A run must not delete what it has created while a new resource of another stack names that, not even for a moment.
+    /// A rollback must not delete a new resource while a new resource of another stack refers to it, not even for a
+    /// moment.
     fn check_order_of_rollback(&self, run: &Run) -> Checked {
         let creates = self.own_changes(run, Operation::Create);
         for delete in self.own_changes(run, Operation::Delete) {

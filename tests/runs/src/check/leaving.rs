@@ -1,5 +1,7 @@
-//! Checks how stacks and resources leave: dependent stacks go first, nothing expires that another stack needs, a prune takes what
-//! has left the app, and `auto` moves what it can before anything is deleted.
+//! Checks the runs that remove stacks or move resources out of them:
+//!
+//! A stack is destroyed only after the stacks that depend on it, and does not expire while another stack needs it. A
+//! prune removes every stack that has left the app. Automatic moves keep each queue that they can keep.
 
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{Kind, Resource, STACKS, Source, StackName, app_of};
@@ -39,6 +41,7 @@ impl Scene<'_> {
                 && self.checker.known(dependent).has_dependencies_on_record
     }
 
+    /// If `dependent` needs `stack`, the run must not begin to delete `stack` before `dependent` is gone.
     fn check_order(&self, run: &Run, stack: StackName, dependent: StackName) -> Checked {
         let is_delete_of = |change: &Change, stack: StackName| {
             change.operation == Operation::Delete
@@ -51,6 +54,7 @@ impl Scene<'_> {
         if !self.needs(dependent, stack) {
             return Ok(());
         }
+
         let detail = || format!("{dependent} needs {stack}");
         if !run.intent.removes(dependent) {
             let expires = run.intent.is_scheduled() && run.intent.command == Command::Destroy;
@@ -60,11 +64,12 @@ impl Scene<'_> {
                 detail,
             );
         }
-        // An import comes before a read, and the two form a cycle if a retired export names a resource that has moved.
-        let is_own = |id: &String| self.before.stack(dependent).ids.values().any(|listed| listed == id);
-        if self.checker.known(stack).holds.iter().any(is_own) {
+        // If `stack` also imports a resource of `dependent`, the two form a cycle, and the import decides the order.
+        // That happens if a retired export refers to a resource that has moved.
+        if self.checker.known(stack).holds.iter().any(|id| self.before.stack(dependent).has_resource(id)) {
             return Ok(());
         }
+
         let deletes_later = self.changes[first..].iter().any(|change| is_delete_of(change, dependent));
         let keeps_resources = self.after.stack(dependent).ids.values().any(|id| {
             self.after
@@ -78,6 +83,7 @@ impl Scene<'_> {
         ensure(!(deletes_later || keeps_resources && is_due), what, detail)
     }
 
+    /// A prune has to remove each stack of its app that the app no longer has.
     fn check_pruned(&self, run: &Run, stack: StackName) -> Checked {
         let has_name = self.checker.known(stack).settings.is_some()
             && run
@@ -98,7 +104,8 @@ impl Scene<'_> {
         ensure(!is_due || !after.has_record || !after.retired.is_empty(), what, || stack.to_string())
     }
 
-    /// A queue that is the same in the old and in the new app keeps its data, if it has only one place in each.
+    /// With automatic moves, a queue has to keep its physical id if it occurs exactly once in the old app, and once
+    /// unchanged in the new app.
     fn check_moved(&self, run: &Run, stack: StackName) -> Checked {
         let is_plain =
             STACKS.iter().all(|name| self.checker.is_plain(*name) && !self.before.stack(*name).is_moving);
@@ -109,6 +116,7 @@ impl Scene<'_> {
         if !run.intent.is_auto || !is_plain || !is_source {
             return Ok(());
         }
+
         let is_literal = |resource: &Resource| {
             resource.kind == Kind::Queue
                 && resource.name == Source::Nothing
@@ -119,14 +127,16 @@ impl Scene<'_> {
                 .iter()
                 .filter_map(|name| self.checker.published(*name))
                 .flat_map(|published| published.resources.values());
-            let new = run.intent.versions.iter().flat_map(|(name, version)| {
-                self.checker.versions[*version]
-                    .resources
-                    .iter()
-                    .map(move |(slot, resource)| (*name, *slot, resource))
-            });
-            let new: Vec<_> = new.filter(|(.., resource)| resource.is_like(queue)).collect();
+            let mut new = Vec::new();
+            for (name, version) in &run.intent.versions {
+                for (new_slot, resource) in &self.checker.versions[*version].resources {
+                    if resource.is_like(queue) {
+                        new.push((*name, *new_slot, resource));
+                    }
+                }
+            }
             let &[(target, new_slot, twin)] = new.as_slice() else { continue };
+
             let from = queue.path(*slot);
             let to = queue.path(new_slot);
             let is_vacated = self.published(stack).is_none_or(|published| {
@@ -139,6 +149,7 @@ impl Scene<'_> {
                 && app_of(target) == app_of(stack)
                 && region_of(target) == region_of(stack)
                 && !self.after.stack(stack).ids.contains_key(&from);
+
             let id = self.before.stack(stack).ids.get(&from);
             let is_known = id.and_then(|id| self.before.resources.get(id)).is_some_and(|resource| {
                 !self.checker.adopted.contains(&resource.serial)

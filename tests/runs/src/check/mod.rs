@@ -1,4 +1,10 @@
-//! Checks each run against the cloud, and remembers what the stacks have been given.
+//! The checker of the simulation. It compares the simulated AWS account before and after each run with its own model of
+//! what has to be true, and never relies on cdkd's decisions.
+//!
+//! The [`Checker`] keeps that model across runs. A `Scene` is one step of a history: one run, or two that overlap. A
+//! *version* is a synthesized template of a stack, and a stack *publishes* it at the end of its deploy. A *serial*
+//! identifies a physical resource even if its name is used again. A *follower* is a stack that is redeployed only to
+//! get new values from others.
 //!
 //! | invariant | fails if |
 //! |---|---|
@@ -152,9 +158,9 @@ struct Known {
     attempts: Vec<usize>,
     /// The values of the parameter in these attempts.
     words: BTreeSet<String>,
-    /// The names that it may be built on, each with the values that it may have got.
+    /// The exports that its resources may use, each with the values that they may have got.
     imports: BTreeMap<String, BTreeSet<String>>,
-    /// Whether it may have imported a value that an export has had only between two runs at the same time.
+    /// Whether it may have imported a value that existed only briefly, between two overlapping runs.
     may_have_passing_value: bool,
     /// Whether its history may have the revision of an adoption after a release, which has no role.
     has_released_revision: bool,
@@ -200,9 +206,9 @@ pub struct Checker {
     failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
-    /// Those in `adopted` that have been updated since they were last taken over.
+    /// The resources in `adopted` that have been updated since they were last taken over.
     updated_since_import: BTreeSet<u64>,
-    /// Those in `adopted` that a stack has certainly taken over, or adopted from CloudFormation.
+    /// The resources that a stack has certainly imported, or adopted from CloudFormation.
     imported: BTreeSet<u64>,
     /// The serials of the resources whose values may come from a read of an output.
     readers: BTreeSet<u64>,
@@ -253,6 +259,7 @@ impl Checker {
         self.known.get(&stack).unwrap_or(&ABSENT)
     }
 
+    /// Whether no failed or interrupted deploy has touched a stack since its last complete one.
     fn is_settled(&self, stack: StackName) -> bool {
         self.known(stack).attempts.is_empty()
     }
@@ -314,6 +321,7 @@ impl Checker {
         self.imported.contains(&serial)
     }
 
+    /// Whether a resource exists, and belongs to no stack.
     pub fn is_of_nobody(&self, id: &str) -> bool {
         self.view
             .resources
@@ -354,6 +362,7 @@ impl Checker {
         self.note_readers(runs, &after, &changes);
         let is_explained_by_things = self.check_things(account, runs, &after, &changes)?;
         let verdicts = std::mem::take(&mut account.reviewer.borrow_mut().verdicts);
+
         let scene = Scene {
             checker: self,
             runs,
@@ -364,6 +373,7 @@ impl Checker {
             faults: &faults,
             is_explained_by_things,
         };
+
         scene.check_secrets(account)?;
         scene.check_held(account)?;
         let early_outcomes = scene.check_early_creates()?;
@@ -377,6 +387,7 @@ impl Checker {
         scene.check_owners()?;
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
+
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
         let failed_updates = scene.failed_updates();
         self.past = scene.past_after();
@@ -424,6 +435,7 @@ impl Checker {
                 .extend(self.owners.iter().filter(|(_, owners)| owners.contains(stack)).map(|entry| entry.0));
             self.known.remove(stack);
         }
+
         let exports: Vec<String> = stacks.exports().map(|(name, ..)| name.to_owned()).collect();
         for stack in stacks.by_name.values_mut() {
             stack.imports.retain(|name, _| exports.contains(name));
@@ -453,6 +465,7 @@ impl Checker {
         ensure(left.is_none(), (Invariant::NoDeadEnd, "a proxy stack is left at the end"), || {
             format!("{left:?}")
         })?;
+
         let s3 = account.s3.borrow();
         // What a drift check has observed is a cache that outlives its stack (docs/reference/storage.md).
         let is_of_stack = |key: &&str| {
@@ -502,15 +515,17 @@ impl<'a> Scene<'a> {
 
     /// Returns the physical id of a resource of a stack.
     fn id_of(&self, stack: StackName, path: &str) -> Option<String> {
-        let forgotten = || {
-            let is_kept = |id: &&String| self.runs.iter().any(|run| run.intent.kept.contains(*id));
-            self.before.stack(stack).ids.get(path).filter(is_kept).or(self
-                .checker
-                .known(stack)
-                .forgotten
-                .get(path))
-        };
-        self.after.stack(stack).ids.get(path).or_else(forgotten).cloned()
+        if let Some(id) = self.after.stack(stack).ids.get(path) {
+            return Some(id.clone());
+        }
+
+        // The stack may have forgotten the resource, in this scene or earlier.
+        if let Some(id) = self.before.stack(stack).ids.get(path)
+            && self.runs.iter().any(|run| run.intent.kept.contains(id))
+        {
+            return Some(id.clone());
+        }
+        self.checker.known(stack).forgotten.get(path).cloned()
     }
 
     /// Returns the physical ids of the resources from which a value of a stack comes after the runs.
@@ -525,15 +540,13 @@ impl<'a> Scene<'a> {
         passed_on.into_iter().flatten().chain(self.id_of(name, &resource.path(slot))).collect()
     }
 
+    /// Returns the physical ids of the resources from which the value of an export comes after the runs.
     fn origins_of_export(&self, export: &str) -> BTreeSet<String> {
         let Some((exporter, value)) = self.after.export(export) else { return BTreeSet::new() };
-        let earlier = self.checker.known(exporter).origins.get(export);
-        let earlier =
-            if self.before.stack(exporter).exports.get(export).is_some_and(|exported| exported == value) {
-                earlier
-            } else {
-                None
-            };
+        let is_unchanged =
+            self.before.stack(exporter).exports.get(export).is_some_and(|exported| exported == value);
+        let earlier = if is_unchanged { self.checker.known(exporter).origins.get(export) } else { None };
+
         let stack = if self.runs_of(exporter).is_empty() { None } else { self.published(exporter) };
         let now =
             stack.and_then(|stack| Some(self.origins(exporter, stack, &stack.exports.get(export)?.value)));
@@ -578,25 +591,23 @@ impl<'a> Scene<'a> {
     /// Whether a run may have left traces in a stack.
     fn has_touched(&self, run: &Run, stack: StackName) -> bool {
         let has_calls = self.changes.iter().any(|change| change.actor.stack.starts_with(stack));
+        let has_other_ids = self.before.stack(stack).ids != self.after.stack(stack).ids;
+
+        if !run.intent.changes_resources() {
+            return false;
+        }
+        if self.has_faults() || run.intent.moves && has_other_ids {
+            return true;
+        }
+
         match run.outcome(stack) {
-            _ if !run.intent.changes_resources() => false,
-            _ if self.has_faults()
-                || run.intent.moves && self.before.stack(stack).ids != self.after.stack(stack).ids =>
-            {
-                true
-            }
-            "rolledBack" => {
-                self.before.stack(stack).ids != self.after.stack(stack).ids || self.runs.len() > 1
-            }
-            "failed" => {
-                has_calls
-                    || run.intent.command == Command::Destroy
-                    || self.before.stack(stack).ids != self.after.stack(stack).ids
-            }
+            "rolledBack" => has_other_ids || self.runs.len() > 1,
+            "failed" => has_calls || run.intent.command == Command::Destroy || has_other_ids,
             outcome => !["", "notStarted", "unchanged"].contains(&outcome),
         }
     }
 
+    /// Returns what the checker knows of a stack after the runs of this scene.
     fn known_after(&self, name: StackName) -> Known {
         let seen = self.after.stack(name);
         let runs = self.runs_of(name);
@@ -604,6 +615,7 @@ impl<'a> Scene<'a> {
         if !seen.exists() {
             return Known::default();
         }
+
         let mut deployed: Vec<usize> = Vec::new();
         if self.is_complete(name) {
             (known.attempts, known.words) = Default::default();
@@ -618,73 +630,86 @@ impl<'a> Scene<'a> {
                 .map(|import| (import.to_owned(), self.exporter(self.after, import)))
                 .collect();
         }
+
         for run in runs.iter().filter(|run| !self.is_complete(name) && self.has_touched(run, name)) {
             let versions = [self.before.stack(name).version, run.intent.versions.get(&name).copied()];
             deployed.extend(versions.into_iter().flatten());
             known.words.extend(run.intent.parameter.iter().chain(run.intent.restored.get(&name)).cloned());
             known.attempts.extend(&deployed);
         }
+
         for import in deployed.iter().flat_map(|version| self.checker.versions[*version].imports()) {
-            let views = if self.is_complete(name) && self.runs.len() == 1 {
-                vec![self.after]
-            } else {
-                vec![self.before, self.after]
-            };
-            let values = views.iter().flat_map(|view| view.values_of(import)).cloned();
-            known.imports.entry(import.to_owned()).or_default().extend(values);
-            known.may_have_passing_value |=
-                self.after.export(import).is_some_and(|(from, _)| self.runs_of(from).len() > 1);
-            known.holds.extend(self.origins_of_export(import));
-            known.holds.extend(self.origins_of_early_value(name, import));
-            let earlier =
-                self.before.export(import).and_then(|(from, _)| self.checker.known(from).origins.get(import));
-            if views.len() > 1 {
-                known.holds.extend(earlier.into_iter().flatten().cloned());
-            }
+            self.note_import(&mut known, name, import);
         }
         known.origins =
             seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
         known.proxy_exports = self.proxy_exports(name);
         known.has_released_revision |= known.was_released;
+
         for run in &runs {
-            let is_published =
-                run.intent.versions.get(&name).is_some_and(|version| seen.version == Some(*version));
-            if !run.intent.changes_resources() || seen.version != self.before.stack(name).version {
-                known.has_dependencies_on_record = false;
-            }
-            if is_published && run.intent.settings.is_some() && self.is_complete(name) {
-                known.has_dependencies_on_record = true;
-            }
-            if run.intent.versions.contains_key(&name) && run.intent.settings != known.settings {
-                known.settings = if self.is_complete(name) { run.intent.settings.clone() } else { None };
-            }
-            match run.intent.command {
-                Command::Other => known.is_of_tool = seen.has_record,
-                Command::Deploy if is_published && self.is_complete(name) => {
-                    (known.is_of_tool, known.was_released) = Default::default();
-                    known
-                        .forgotten
-                        .retain(|path, _| run.intent.is_rollback() && !seen.ids.contains_key(path));
-                }
-                Command::Deploy if is_published && seen.version != self.before.stack(name).version => {
-                    known.is_of_tool = false;
-                }
-                Command::Release if seen.is_in_cloudformation => {
-                    known.was_released = true;
-                    known.settings = None;
-                }
-                Command::Redeploy => {
-                    let kept =
-                        self.before.stack(name).ids.iter().filter(|(_, id)| run.intent.kept.contains(*id));
-                    if self.has_touched(run, name) {
-                        known.forgotten.extend(kept.map(|(path, id)| (path.clone(), id.clone())));
-                    }
-                }
-                _ => {}
-            }
+            self.note_run(&mut known, name, run);
         }
-        // A mere dependency keeps its owner.
+        // A stack that a run includes only as a dependency keeps its app.
         known.settings.take_if(|settings| settings.app != seen.app);
         known
+    }
+
+    /// Notes the values that the stack `name` may have imported from an export, and the resources behind them.
+    fn note_import(&self, known: &mut Known, name: StackName, import: &str) {
+        let may_have_old_value = !self.is_complete(name) || self.runs.len() != 1;
+
+        let values = known.imports.entry(import.to_owned()).or_default();
+        values.extend(self.after.values_of(import).cloned());
+        if may_have_old_value {
+            values.extend(self.before.values_of(import).cloned());
+        }
+        known.may_have_passing_value |=
+            self.after.export(import).is_some_and(|(from, _)| self.runs_of(from).len() > 1);
+
+        known.holds.extend(self.origins_of_export(import));
+        known.holds.extend(self.origins_of_early_value(name, import));
+        if may_have_old_value
+            && let Some((exporter, _)) = self.before.export(import)
+            && let Some(origins) = self.checker.known(exporter).origins.get(import)
+        {
+            known.holds.extend(origins.iter().cloned());
+        }
+    }
+
+    /// Notes what a run has changed about the stack `name`: its settings, who manages it, and what it has forgotten.
+    fn note_run(&self, known: &mut Known, name: StackName, run: &Run) {
+        let seen = self.after.stack(name);
+        let is_published =
+            run.intent.versions.get(&name).is_some_and(|version| seen.version == Some(*version));
+        if !run.intent.changes_resources() || seen.version != self.before.stack(name).version {
+            known.has_dependencies_on_record = false;
+        }
+        if is_published && run.intent.settings.is_some() && self.is_complete(name) {
+            known.has_dependencies_on_record = true;
+        }
+        if run.intent.versions.contains_key(&name) && run.intent.settings != known.settings {
+            known.settings = if self.is_complete(name) { run.intent.settings.clone() } else { None };
+        }
+        match run.intent.command {
+            Command::Other => known.is_of_tool = seen.has_record,
+            Command::Deploy if is_published && self.is_complete(name) => {
+                (known.is_of_tool, known.was_released) = Default::default();
+                known.forgotten.retain(|path, _| run.intent.is_rollback() && !seen.ids.contains_key(path));
+            }
+            Command::Deploy if is_published && seen.version != self.before.stack(name).version => {
+                known.is_of_tool = false;
+            }
+            Command::Release if seen.is_in_cloudformation => {
+                known.was_released = true;
+                known.settings = None;
+            }
+            Command::Redeploy => {
+                let kept = self.before.stack(name).ids.iter().filter(|(_, id)| run.intent.kept.contains(*id));
+                if self.has_touched(run, name) {
+                    known.forgotten.extend(kept.map(|(path, id)| (path.clone(), id.clone())));
+                }
+            }
+            _ => {}
+        }
     }
 }

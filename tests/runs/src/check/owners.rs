@@ -1,4 +1,7 @@
-//! Checks that a stack changes its owner only if a deploy chooses it, and that an app removes only its own stacks.
+//! Checks which app owns each stack. The record of a stack names the app that deployed it, so that a prune removes only
+//! the stacks of its own app.
+//!
+//! The owner may change only if a deploy selects the stack, not if it merely includes it as a dependency.
 
 use super::{COMPLETE, Checked, Invariant, Scene, ensure};
 use crate::app::STACKS;
@@ -11,12 +14,14 @@ impl Scene<'_> {
         if !matches!(intent.command, Command::Deploy | Command::Redeploy) || !self.is_calm() {
             return Ok(());
         }
+
         let ownership = |what| (Invariant::Ownership, what);
         let app = intent.settings.as_ref().map(|settings| &settings.app);
         for stack in STACKS {
             let before = self.before.stack(stack);
             let after = self.after.stack(stack);
             let detail = || format!("{stack}: {:?} and {:?}", before.app, after.app);
+
             let is_chosen = intent.chosen().contains(&stack) && !intent.removes(stack);
             if let Some(app) = app
                 && is_chosen
@@ -34,6 +39,7 @@ impl Scene<'_> {
                     detail,
                 )?;
             }
+
             let is_pruned =
                 intent.prunes && !intent.moves && !before.is_moving && run.outcome(stack) == "destroyed";
             let is_foreign = before.app.is_some() && app != Some(&before.app);

@@ -1,4 +1,8 @@
-//! Checks the resources that have no slot: the version and the alias of a function, and the queue that has a condition.
+//! Checks the resources that a simulated template has besides its numbered *slots*: the version and the alias of a
+//! Lambda function, and the optional queue.
+//!
+//! The optional queue has a condition. That depends on the stack's parameter, or on a *switch*: an SSM parameter that
+//! another stack writes.
 
 use super::view::View;
 use super::{Checked, Invariant, Scene, ensure};
@@ -21,13 +25,16 @@ impl Scene<'_> {
         )
     }
 
+    /// The optional queue has to exist exactly if its condition is true.
     pub(super) fn check_optional(&self, run: &Run, name: StackName, stack: &Stack) -> Checked {
         let seen = self.after.stack(name);
         let exists = seen.ids.get(OPTIONAL).is_some_and(|id| self.after.resources.contains_key(id));
-        let is_on = |view: &View| {
+        let is_wanted_in = |view: &View| {
             stack.optional.as_ref().is_some_and(|optional| is_on(optional, view, &seen.parameter))
         };
-        // Only the app says that the stack which writes the switch comes first.
+
+        // Only a deploy of the app knows that the stack which writes the switch comes first. Other runs may see the old
+        // value.
         let is_ordered =
             self.runs.len() == 1 && run.intent.stacks.contains(&name) && run.intent.settings.is_some();
         let is_pending = exists
@@ -36,7 +43,7 @@ impl Scene<'_> {
                 || !seen.retired.is_empty());
         let has_other_run =
             self.runs.len() > 1 && stack.optional.as_ref().is_some_and(|optional| optional.switch.is_some());
-        let fits = exists == is_on(self.after) || !is_ordered && exists == is_on(self.before);
+        let fits = exists == is_wanted_in(self.after) || !is_ordered && exists == is_wanted_in(self.before);
         ensure(
             fits || is_pending || has_other_run,
             (Invariant::SuccessMeansTheTemplate, "a resource does not follow its condition"),

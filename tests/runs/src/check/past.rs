@@ -1,4 +1,9 @@
-//! Remembers the picture that each run has left. It does not know how cdkd chooses the target of a rollback.
+//! Remembers what each earlier run of a simulation has left behind, so that the checker can judge rollbacks.
+//!
+//! A [`Picture`] is the state of all stacks after a run: their template versions, parameters and resources. For a
+//! rollback, [`Past::reach`] returns every picture to which the user could reasonably expect it to return. After the
+//! deploys 1 (complete), 2 (failed) and 3, these are the pictures of 1 and 2, and `rollbacks.rs` then rules out the
+//! incomplete one. This module deliberately does not know how cdkd chooses the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,20 +16,23 @@ use crate::aws::lambda::KEPT_REVISIONS;
 use crate::run::{Command, Intent, Run};
 use crate::synthesis::dependencies;
 
-/// How a stack looked when it had last published.
+/// The state of a stack when it last published its outputs, at the end of a deploy.
 #[derive(Clone, Debug)]
 pub struct StackPicture {
+    /// The number of its template in `Checker::versions`.
     pub version: usize,
     /// The value of its parameter, if that is certain.
     pub parameter: Option<String>,
-    /// Its resources by their paths. There are none if they are not certain.
+    /// Its resources by their paths. The map is empty if the checker cannot be sure of them.
     pub resources: BTreeMap<String, Resource>,
-    /// The physical ids of the resources that it had forgotten, by their paths.
+    /// The physical ids, by path, of the resources that a user had removed from its record without deleting them.
     pub forgotten: BTreeMap<String, String>,
 }
 
+/// The state of all deployed stacks.
 pub type Picture = BTreeMap<StackName, Rc<StackPicture>>;
 
+/// Why a run was started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Somebody has deployed an app or has adopted stacks.
@@ -32,6 +40,7 @@ pub enum Purpose {
         author: String,
     },
     Rollback {
+        /// Whether the user has named the target, instead of asking for the previous deploy.
         is_named: bool,
     },
     Redeploy,
@@ -39,12 +48,13 @@ pub enum Purpose {
     Other,
 }
 
+/// Whether a run has brought all its stacks to their new versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion {
     Complete,
-    /// One of its stacks does not show the version that it was to get.
+    /// A stack was rolled back, or does not have the version that the run deployed.
     Incomplete,
-    /// It was disturbed, but all of its stacks show their versions.
+    /// A fault or another run has interfered, so cdkd may regard the run as either.
     Unknown,
 }
 
@@ -53,35 +63,37 @@ pub struct PastRun {
     pub name: String,
     pub purpose: Purpose,
     pub completion: Completion,
-    /// The stacks for which it is complete, whatever became of others: they, their producers and their consumers show its versions.
+    /// The stacks for which the run is complete even if it failed elsewhere: the stack, its producers and its consumers
+    /// all have their new versions.
     pub complete_for: BTreeSet<StackName>,
     /// The name of its app.
     pub app: Option<String>,
-    /// Its stacks, without those that only follow.
+    /// The stacks of the run, without the consumers that were only redeployed to get new values.
     pub members: BTreeSet<StackName>,
-    /// Those of them that the input has chosen.
+    /// The members that the input has selected, as opposed to their dependencies.
     pub chosen: BTreeSet<StackName>,
     /// The stacks that it may have changed.
     pub touched: BTreeSet<StackName>,
-    /// Those of them that it has certainly changed.
+    /// The stacks that it has certainly changed.
     pub changed: BTreeSet<StackName>,
     /// Whether a resource may have moved between two stacks, or was on its way afterwards.
     pub has_move: bool,
     /// Whether another run was at work at the same time.
     pub has_overlapped: bool,
-    /// The pictures that it may have left. The last one was seen, and any other lasted only while another run was at work.
+    /// The pictures that the run may have left. The last one was observed. If the run overlapped with another, the
+    /// first one is what it would have left by finishing first.
     pub pictures: Vec<Picture>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Past {
-    /// The first one stands for the empty account.
+    /// All runs in order. The first entry stands for the empty account.
     pub runs: Vec<Rc<PastRun>>,
-    /// The stacks that have no revision now.
+    /// The stacks that now have no revision, the stored template from which cdkd can deploy them again.
     without_revision: BTreeSet<StackName>,
     /// The stacks whose revisions may have the secret that the cdkd command line tool writes down.
     leaking: BTreeSet<StackName>,
-    /// For each stack, the number of runs whose pictures may have no revision any more.
+    /// For each stack, how many of the first `runs` may have lost their revisions.
     lost_revisions: BTreeMap<StackName, usize>,
 }
 
@@ -110,10 +122,10 @@ impl Default for Past {
     }
 }
 
-/// The part of the past that the user of a rollback may mean.
+/// The part of the past that a rollback may refer to.
 pub struct Reach<'a> {
     pub past: &'a Past,
-    /// The numbers of the runs to whose pictures it may lead.
+    /// The indexes in [`Past::runs`] of the runs to whose pictures the rollback may return.
     pub targets: Range<usize>,
     /// The deploys that may be the one to roll back, the oldest first.
     pub rolled_back: Vec<&'a PastRun>,
@@ -122,7 +134,7 @@ pub struct Reach<'a> {
 }
 
 impl Past {
-    /// Notes that the stacks are stored as by a version of cdkd without revisions.
+    /// Notes that all stacks now look as if an old version of cdkd, which kept no revisions, had stored them.
     pub fn lose_revisions(&mut self) {
         self.without_revision.extend(STACKS);
         self.lost_revisions = STACKS.map(|stack| (stack, self.runs.len())).into();
@@ -132,11 +144,12 @@ impl Past {
         !self.without_revision.contains(&stack)
     }
 
-    fn present(&self) -> Picture {
+    fn latest_picture(&self) -> Picture {
         self.runs.last().and_then(|run| run.pictures.last()).cloned().unwrap_or_default()
     }
 
-    /// Whether no run that the history of a stack still has is certain to have changed it.
+    /// Whether cdkd may have no history for a stack: none of the runs that it still keeps has certainly changed the
+    /// stack.
     pub fn may_lack_history(&self, stack: StackName) -> bool {
         let kept = self.runs.iter().skip(self.lost_revisions.get(&stack).copied().unwrap_or_default());
         let newest = kept.rev().filter(|run| run.touched.contains(&stack));
@@ -146,6 +159,7 @@ impl Past {
             .any(|run| run.purpose != Purpose::Other && run.changed.contains(&stack))
     }
 
+    /// Returns the part of the past that a rollback with this input may refer to.
     pub fn reach(&self, intent: &Intent) -> Reach<'_> {
         match intent.input["rollbackTo"].as_str().and_then(|target| target.strip_suffix("~1")) {
             Some(name) => self.reach_before(name),
@@ -153,6 +167,7 @@ impl Past {
         }
     }
 
+    /// A rollback to `NAME~1` returns to the picture right before the run `NAME`.
     fn reach_before(&self, name: &str) -> Reach<'_> {
         let Some(number) = self.runs.iter().position(|run| run.name == name) else {
             return Reach { past: self, targets: 0..0, rolled_back: Vec::new(), is_certain: false };
@@ -169,46 +184,45 @@ impl Past {
 
     /// A plain rollback reverses the last deploy, and goes back no further than to the last complete one before it.
     fn reach_of_last_deploy(&self, intent: &Intent) -> Reach<'_> {
-        let named = intent.named_stacks();
-        let is_meant = |run: &PastRun, stacks: &BTreeSet<StackName>| match &run.purpose {
-            Purpose::Deploy { .. } if !named.is_empty() => !stacks.is_disjoint(&named),
-            Purpose::Deploy { author } => intent.input["startedBy"] == *author && !stacks.is_empty(),
-            _ => false,
-        };
-        let certain = self.runs.iter().rposition(|run| is_meant(run, &(&run.changed & &run.members)));
-        let possible = (certain.unwrap_or_default()..self.runs.len()).filter(|number| {
-            is_meant(&self.runs[*number], &(&self.runs[*number].touched & &self.runs[*number].members))
-        });
-        let possible: Vec<usize> = possible.collect();
+        // The candidates are the last deploy that has certainly changed a stack, and later ones that may have.
+        let last_certain = self.runs.iter().rposition(|run| run.is_meant_by(intent, &run.changed));
+        let mut candidates = Vec::new();
+        for (number, run) in self.runs.iter().enumerate().skip(last_certain.unwrap_or_default()) {
+            if run.is_meant_by(intent, &run.touched) {
+                candidates.push(number);
+            }
+        }
 
-        let first = possible.iter().map(|number| self.last_complete_before(*number)).min();
-        // Of two runs that overlap, either may have been the earlier one.
-        let end = possible.last().map(|last| last + usize::from(self.runs[*last].has_overlapped) * 2);
+        let start =
+            candidates.iter().map(|number| self.last_complete_before(*number)).min().unwrap_or_default();
+        let end = match candidates.last() {
+            // Of two runs that overlap, either may have been the earlier one.
+            Some(&last) if self.runs[last].has_overlapped => last + 2,
+            Some(&last) => last,
+            None => 0,
+        };
+
         Reach {
             past: self,
-            targets: first.unwrap_or_default()..end.unwrap_or_default().min(self.runs.len()),
-            rolled_back: possible.iter().map(|number| &*self.runs[*number]).collect(),
-            is_certain: certain.is_some(),
+            targets: start..end.min(self.runs.len()),
+            rolled_back: candidates.iter().map(|number| &*self.runs[*number]).collect(),
+            is_certain: last_certain.is_some(),
         }
     }
 
-    /// Returns the last complete run before a deploy that has changed one of its stacks, or has deployed its whole app.
+    /// Returns the index of the last complete deploy or rollback before `deploy` that concerns the same stacks: it has
+    /// changed one of them, or has deployed their whole app. Returns 0, the empty account, if there is none.
     fn last_complete_before(&self, deploy: usize) -> usize {
         let stacks = &self.runs[deploy].members;
-        let has_whole_app = |run: &PastRun| {
-            let all = run.pictures.iter().flat_map(Picture::keys);
-            let mut of_app = all.filter(|other| stacks.iter().any(|own| app_of(*own) == app_of(**other)));
-            matches!(run.purpose, Purpose::Deploy { .. })
-                && !run.members.is_disjoint(stacks)
-                && of_app.all(|stack| run.members.contains(stack))
-        };
 
-        let found = self.runs[..deploy].iter().rposition(|run| {
-            run.completion == Completion::Complete
-                && matches!(run.purpose, Purpose::Deploy { .. } | Purpose::Rollback { .. })
-                && (!run.changed.is_disjoint(stacks) || has_whole_app(run))
-        });
-        found.unwrap_or_default()
+        for (number, run) in self.runs[..deploy].iter().enumerate().rev() {
+            let is_complete = run.completion == Completion::Complete
+                && matches!(run.purpose, Purpose::Deploy { .. } | Purpose::Rollback { .. });
+            if is_complete && (!run.changed.is_disjoint(stacks) || run.has_deployed_whole_app_of(stacks)) {
+                return number;
+            }
+        }
+        0
     }
 }
 
@@ -222,18 +236,23 @@ impl<'a> Reach<'a> {
         self.pictures().filter_map(move |picture| picture.get(&stack)).map(Rc::as_ref)
     }
 
-    /// Returns the runs since the earliest of these pictures.
+    /// Returns the runs after the earliest target.
     pub fn later_runs(&self) -> impl Iterator<Item = &'a PastRun> + use<'a> {
         self.past.runs.iter().skip(self.targets.start + 1).map(Rc::as_ref)
     }
 
-    /// Returns the stacks that the rollback may have.
+    /// Returns the stacks that may take part in the rollback.
     pub fn stacks(&self) -> BTreeSet<StackName> {
-        let is_related =
-            |run: &&PastRun| self.rolled_back.iter().any(|rolled_back| rolled_back.is_of_same_app(run));
-        self.later_runs().filter(is_related).flat_map(|run| run.members.iter().copied()).collect()
+        let mut stacks = BTreeSet::new();
+        for run in self.later_runs() {
+            if self.rolled_back.iter().any(|rolled_back| rolled_back.is_of_same_app(run)) {
+                stacks.extend(run.members.iter().copied());
+            }
+        }
+        stacks
     }
 
+    /// Whether cdkd may no longer have the revision to which a stack has to return.
     pub fn may_lack_revision(&self, stack: StackName) -> bool {
         let changes = self.later_runs().filter(|run| run.touched.contains(&stack)).count();
         let is_lost = self.past.lost_revisions.get(&stack).is_some_and(|lost| self.targets.start < *lost);
@@ -244,23 +263,51 @@ impl<'a> Reach<'a> {
 
 impl PastRun {
     fn is_of_same_app(&self, other: &Self) -> bool {
-        self.members.iter().any(|own| other.members.iter().any(|stack| app_of(*stack) == app_of(*own)))
+        other.members.iter().any(|stack| shares_app_with(*stack, &self.members))
+    }
+
+    /// Whether a plain rollback may mean this run, if the run has changed the stacks `changed`. A rollback that names stacks
+    /// means a deploy of one of them, and any other rollback means a deploy of the same user.
+    fn is_meant_by(&self, rollback: &Intent, changed: &BTreeSet<StackName>) -> bool {
+        let Purpose::Deploy { author } = &self.purpose else { return false };
+        let changed_members = changed & &self.members;
+
+        let named = rollback.named_stacks();
+        if named.is_empty() {
+            rollback.input["startedBy"] == *author && !changed_members.is_empty()
+        } else {
+            !changed_members.is_disjoint(&named)
+        }
+    }
+
+    /// Whether this is a deploy of one of `stacks` that included every deployed stack of their apps.
+    fn has_deployed_whole_app_of(&self, stacks: &BTreeSet<StackName>) -> bool {
+        if !matches!(self.purpose, Purpose::Deploy { .. }) || self.members.is_disjoint(stacks) {
+            return false;
+        }
+
+        let mut deployed = self.pictures.iter().flat_map(Picture::keys);
+        deployed.all(|stack| self.members.contains(stack) || !shares_app_with(*stack, stacks))
     }
 }
 
 impl Scene<'_> {
+    /// Returns the past with the runs of this scene added.
     pub(super) fn past_after(&self) -> Past {
         let mut past = self.checker.past.clone();
-        let found = past.present();
-        let seen: Picture = STACKS
-            .into_iter()
-            .filter_map(|stack| Some((stack, self.picture_after(stack, &found)?)))
-            .collect();
+        let previous_picture = past.latest_picture();
 
-        let acts =
-            |run: &&Run| !matches!(run.intent.command, Command::Plan | Command::Scrub | Command::Upkeep);
-        for run in self.runs.iter().filter(acts) {
-            past.runs.push(Rc::new(self.past_run(run, &found, &seen)));
+        let mut seen = Picture::new();
+        for stack in STACKS {
+            if let Some(picture) = self.picture_after(stack, &previous_picture) {
+                seen.insert(stack, picture);
+            }
+        }
+
+        for run in self.runs {
+            if !matches!(run.intent.command, Command::Plan | Command::Scrub | Command::Upkeep) {
+                past.runs.push(Rc::new(self.past_run(run, &previous_picture, &seen)));
+            }
         }
         for stack in STACKS {
             self.note_revisions(&mut past, stack);
@@ -268,31 +315,37 @@ impl Scene<'_> {
         past
     }
 
-    /// Returns how a stack looked when it had last published, after the runs.
-    fn picture_after(&self, stack: StackName, found: &Picture) -> Option<Rc<StackPicture>> {
+    /// Returns the picture of a stack after this scene, or `None` if the stack is not deployed.
+    fn picture_after(&self, stack: StackName, previous_picture: &Picture) -> Option<Rc<StackPicture>> {
         let seen = self.after.stack(stack);
         let version = seen.version?;
         let has_published = match self.runs_of(stack).as_slice() {
-            [] => return found.get(&stack).cloned(),
+            [] => return previous_picture.get(&stack).cloned(),
             [run] if run.intent.changes_resources() && !run.is_stopped => match run.outcome(stack) {
                 "deployed" | "deletesPending" => !run.intent.removes(stack),
-                "notStarted" | "rolledBack" | "unchanged" => return found.get(&stack).cloned(),
+                "notStarted" | "rolledBack" | "unchanged" => return previous_picture.get(&stack).cloned(),
                 _ => false,
             },
             _ => false,
         };
 
         let mut resources = BTreeMap::new();
-        for (slot, resource) in self.checker.versions[version].resources.iter().filter(|_| has_published) {
-            let path = resource.path(*slot);
-            let live = seen.ids.get(&path).and_then(|id| self.after.resources.get(id));
-            resources.extend(live.map(|live| (path, live.clone())));
+        if has_published {
+            for (slot, resource) in &self.checker.versions[version].resources {
+                let path = resource.path(*slot);
+                if let Some(id) = seen.ids.get(&path)
+                    && let Some(live) = self.after.resources.get(id)
+                {
+                    resources.insert(path, live.clone());
+                }
+            }
         }
+
         let forgotten = self.known_after(stack).forgotten;
         Some(Rc::new(StackPicture { version, parameter: Some(seen.parameter.clone()), resources, forgotten }))
     }
 
-    fn past_run(&self, run: &Run, found: &Picture, seen: &Picture) -> PastRun {
+    fn past_run(&self, run: &Run, previous_picture: &Picture, seen: &Picture) -> PastRun {
         let intent = &run.intent;
         let purpose = match intent.command {
             Command::Deploy if intent.is_rollback() => {
@@ -305,24 +358,26 @@ impl Scene<'_> {
             _ => Purpose::Other,
         };
         let has_overlapped = self.runs.len() > 1;
-        let own_picture = has_overlapped.then(|| picture_of_only(run, found));
-        let stacks = |has: fn(&Self, &Run, StackName) -> bool| {
-            STACKS.into_iter().filter(|stack| has(self, run, *stack)).collect()
-        };
+
+        let mut pictures = Vec::new();
+        if has_overlapped {
+            pictures.push(picture_if_first(run, previous_picture));
+        }
+        pictures.push(seen.clone());
 
         PastRun {
             name: run.name().to_owned(),
             purpose,
             completion: self.completion(run),
-            complete_for: stacks(Self::is_complete_for),
+            complete_for: stacks_where(|stack| self.is_complete_for(run, stack)),
             app: intent.settings.as_ref().and_then(|settings| settings.app.clone()),
             members: &intent.stacks | &intent.former,
             chosen: intent.chosen(),
-            touched: stacks(Self::may_have_changed),
-            changed: stacks(Self::has_changed),
+            touched: stacks_where(|stack| self.may_have_changed(run, stack)),
+            changed: stacks_where(|stack| self.has_changed(run, stack)),
             has_move: self.may_have_moved(run),
             has_overlapped,
-            pictures: own_picture.into_iter().chain([seen.clone()]).collect(),
+            pictures,
         }
     }
 
@@ -353,7 +408,7 @@ impl Scene<'_> {
             self.after.stack(*name).version == versions.get(name).copied()
                 && run.outcome(*name) != "rolledBack"
         };
-        versions.contains_key(&stack) && tied_to(stack, &app).iter().all(shows_version)
+        versions.contains_key(&stack) && connected_stacks(stack, &app).iter().all(shows_version)
     }
 
     fn may_have_changed(&self, run: &Run, stack: StackName) -> bool {
@@ -361,7 +416,7 @@ impl Scene<'_> {
             return false;
         }
 
-        // Moves come before the turn of a stack, and an alarm may roll them back.
+        // Resources are moved before a stack's own deploy starts, and an alarm may roll the moves back.
         let may_move = run.intent.moves || self.before.stack(stack).is_moving;
         !self.is_calm()
             || matches!(run.intent.command, Command::Other | Command::Release)
@@ -370,7 +425,8 @@ impl Scene<'_> {
     }
 
     fn has_changed(&self, run: &Run, stack: StackName) -> bool {
-        let [before, after] = [self.before, self.after].map(|view| view.stack(stack));
+        let before = self.before.stack(stack);
+        let after = self.after.stack(stack);
         // A run that only deletes may be finishing an earlier one.
         let has_called = self.changes.iter().any(|change| {
             !change.actor.recovers
@@ -386,19 +442,37 @@ impl Scene<'_> {
             && (has_called || has_published)
     }
 
+    /// Whether a resource may have moved between two stacks in this run, or a move is unfinished before or after it.
     fn may_have_moved(&self, run: &Run) -> bool {
-        let members = self.checker.members(run);
-        let may_enter = |(stack, version): (&StackName, &usize)| {
-            let shares = |earlier: &Stack| self.checker.versions[*version].shares_resource_with(earlier);
-            members.iter().any(|other| other != stack && self.checker.traces(*other).any(shares))
-        };
-        let is_on_its_way = |stack: &StackName| {
-            STACKS
-                .iter()
-                .any(|other| [self.before, self.after].iter().any(|view| view.are_partners(*stack, *other)))
-        };
+        if run.intent.moves && self.wants_resource_of_other_member(run) {
+            return true;
+        }
 
-        run.intent.moves && run.intent.versions.iter().any(may_enter) || STACKS.iter().any(is_on_its_way)
+        for stack in STACKS {
+            for other in STACKS {
+                if self.before.are_partners(stack, other) || self.after.are_partners(stack, other) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Whether a new template of the run has a resource that another stack of the run has had.
+    fn wants_resource_of_other_member(&self, run: &Run) -> bool {
+        let members = self.checker.members(run);
+
+        for (stack, version) in &run.intent.versions {
+            let template = &self.checker.versions[*version];
+            for other in &members {
+                if other != stack
+                    && self.checker.traces(*other).any(|earlier| template.shares_resource_with(earlier))
+                {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Notes whether a stack has a revision after the runs, and whether its earlier ones may be gone.
@@ -436,9 +510,17 @@ impl Scene<'_> {
     }
 }
 
-/// Returns the picture that a run has left if it came before the one beside it.
-fn picture_of_only(run: &Run, found: &Picture) -> Picture {
-    let mut picture = found.clone();
+fn stacks_where(predicate: impl Fn(StackName) -> bool) -> BTreeSet<StackName> {
+    STACKS.into_iter().filter(|stack| predicate(*stack)).collect()
+}
+
+fn shares_app_with(stack: StackName, others: &BTreeSet<StackName>) -> bool {
+    others.iter().any(|other| app_of(*other) == app_of(stack))
+}
+
+/// Returns the picture that a run has left if it finished before the run that overlapped with it.
+fn picture_if_first(run: &Run, previous_picture: &Picture) -> Picture {
+    let mut picture = previous_picture.clone();
     picture.retain(|stack, _| !run.intent.removes(*stack));
 
     for (stack, version) in &run.intent.versions {
@@ -453,8 +535,8 @@ fn picture_of_only(run: &Run, found: &Picture) -> Picture {
     picture
 }
 
-/// Returns a stack with its producers and its consumers, also through others.
-fn tied_to(stack: StackName, app: &BTreeMap<StackName, Stack>) -> BTreeSet<StackName> {
+/// Returns a stack with its direct and indirect producers and consumers.
+fn connected_stacks(stack: StackName, app: &BTreeMap<StackName, Stack>) -> BTreeSet<StackName> {
     let mut producers = BTreeSet::from([stack]);
     let mut consumers = producers.clone();
 

@@ -1,4 +1,8 @@
-//! Checks that a run keeps to what somebody has seen before: to its dry run, to a saved plan, and to the plan of a review.
+//! Checks that a run keeps to the plan that somebody has seen beforehand: its dry run, a saved plan, or the plan that
+//! the review function has allowed.
+//!
+//! It also checks that a dry run predicts the refusals of the real run, and that no run bypasses a *rule* of the
+//! installation, such as "deploy only saved plans".
 
 use serde_json::Value;
 
@@ -11,7 +15,7 @@ use crate::history::Rule;
 use crate::run::{Command, Run};
 
 /// The errors of a run that AWS has refused. Only a dry run asks beforehand whether a name is free.
-const OF_AWS: [&str; 2] = ["ProvisioningFailed", "AccessDenied"];
+const AWS_ERRORS: [&str; 2] = ["ProvisioningFailed", "AccessDenied"];
 
 impl Scene<'_> {
     pub(super) fn check_plans(&self) -> Checked {
@@ -47,10 +51,10 @@ impl Scene<'_> {
         let after = self.after.stack(stack);
         let runs = self.runs_of(stack);
         // A run that has died may have been permitted, and the next one finishes its work.
-        let is_free = before.has_journal
+        let is_allowed = before.has_journal
             || runs.iter().any(|run| !run.intent.changes_resources() || self.is_permitted(run, rule));
         ensure(
-            is_free || before.version == after.version,
+            is_allowed || before.version == after.version,
             (Invariant::GuardsHold, "a stack gets another version against a rule"),
             || stack.to_string(),
         )
@@ -68,13 +72,14 @@ impl Scene<'_> {
             ("the saved plan", if is_certain { run.intent.approved.as_ref() } else { None }),
             ("the reviewed plan", self.reviewed(run)),
         ];
+
         for (name, plans) in bounds {
             let Some(plans) = plans else { continue };
             let what = format!("{name} does not name a step: {:?}", change.operation);
             // A destroy of both stacks of an unfinished move first gives the resource back.
-            let is_moving =
+            let departure =
                 self.before.stack(stack).departures.iter().find(|departure| departure.id == change.id);
-            let destination = if is_delete { is_moving.map(|departure| departure.to.0) } else { None };
+            let destination = if is_delete { departure.map(|departure| departure.to.0) } else { None };
             let shown_in = [stack].into_iter().chain(destination);
             let mut steps = shown_in.flat_map(|stack| steps_of(plans, stack).map(move |step| (stack, step)));
             ensure(
@@ -88,18 +93,21 @@ impl Scene<'_> {
 
     /// Whether a step of a plan announces a change.
     fn covers(&self, step: &Value, stack: StackName, change: &Change) -> bool {
-        let has_it = |view: &View| view.stack(stack).ids.get(text(step, "id")) == Some(&change.id);
-        let is_same = step["identifier"] == change.id || has_it(self.before) || has_it(self.after);
+        let is_at_address = |view: &View| view.stack(stack).ids.get(text(step, "id")) == Some(&change.id);
+        let is_same =
+            step["identifier"] == change.id || is_at_address(self.before) || is_at_address(self.after);
         // A rollback leaves no trace of the logical id for which a resource was created.
         let is_unbound = [self.before, self.after]
             .iter()
             .all(|view| view.stack(stack).ids.values().all(|id| *id != change.id));
         let is_alike = is_unbound && step["type"] == change.type_name;
+
         let operation = text(step, "operation");
         let replaces = operation == "replace" || step["mayReplace"] == true;
         let creates = operation == "create" || replaces;
         let is_new =
             self.before.resources.get(&change.id).is_none_or(|resource| change.result != Ok(resource.serial));
+
         match change.operation {
             Operation::Create => creates && (is_same || is_alike),
             Operation::Delete if is_new => (creates || operation == "delete") && (is_same || is_alike),
@@ -114,7 +122,7 @@ impl Scene<'_> {
             |outcome: &String| ["deployed", "deletesPending", "destroyed"].contains(&outcome.as_str());
         // The alarm of the simulation goes off only after the plan is judged.
         run.failure.as_ref().is_some_and(|failure| {
-            !OF_AWS.contains(&failure.code.as_str()) && failure.code != "AlarmTriggered"
+            !AWS_ERRORS.contains(&failure.code.as_str()) && failure.code != "AlarmTriggered"
         }) && !run.outcomes.values().any(has_changed)
             && self.changes.iter().all(|change| change.actor.recovers)
     }
@@ -126,6 +134,7 @@ impl Scene<'_> {
         if self.checker.members(run).iter().any(|member| self.before.stack(*member).has_journal) {
             return Ok(());
         }
+
         let code = run.failure.as_ref().map_or("", |failure| failure.code.as_str());
         let detail =
             || format!("it has foreseen {:?}, and the run ends with {:?}", preview.refusals, run.failure);
@@ -137,14 +146,19 @@ impl Scene<'_> {
             let is_foreseen = lacks_approval || preview.refusals.iter().any(|refusal| refusal == code);
             return ensure(is_foreseen, (Invariant::DryRunForesees, &what), detail);
         }
-        let is_kept = |foreseen: &&String| OF_AWS.contains(&foreseen.as_str()) && run.failure.is_some();
-        let Some(foreseen) = preview.refusals.iter().find(|refusal| !is_kept(refusal)) else { return Ok(()) };
+
+        let has_come_true =
+            |foreseen: &&String| AWS_ERRORS.contains(&foreseen.as_str()) && run.failure.is_some();
+        let Some(foreseen) = preview.refusals.iter().find(|refusal| !has_come_true(refusal)) else {
+            return Ok(());
+        };
         let what = format!("a run begins although its dry run has foreseen {foreseen}");
         ensure(false, (Invariant::DryRunForesees, &what), detail)
     }
 
     fn check_refused_adoption(&self, run: &Run) -> Checked {
-        let is_refused = run.failure.as_ref().is_some_and(|failure| !OF_AWS.contains(&failure.code.as_str()));
+        let is_refused =
+            run.failure.as_ref().is_some_and(|failure| !AWS_ERRORS.contains(&failure.code.as_str()));
         if run.intent.command != Command::Adopt || !is_refused {
             return Ok(());
         }

@@ -1,5 +1,7 @@
-//! Checks what a stack gets for reading outputs with `Fn::GetStackOutput`. A read refuses nothing that somebody has asked for. But
-//! the readers in a run get their new values before an old resource is deleted, and a scheduled run deletes nothing under a reader.
+//! Checks the guarantees for *readers*, the stacks that use `Fn::GetStackOutput`.
+//!
+//! Unlike an import, a read never blocks a change that a user has asked for. But the readers in a run have to get their
+//! new values before an old resource is deleted, and a scheduled run must not delete a resource that any reader uses.
 
 use std::collections::BTreeSet;
 
@@ -58,25 +60,28 @@ impl Scene<'_> {
         Ok(())
     }
 
+    /// Checks that a delete has not broken a resource of `reader` (the victim) that should have been protected.
     fn check_delete(&self, run: &Run, delete: &Change, reader: StackName) -> Checked {
         let Ok(owner) = delete.actor.stack.parse::<StackName>() else { return Ok(()) };
-        let has = |view: &View, id: &String| view.stack(reader).ids.values().any(|listed| listed == id);
         let is_victim = |id: &&String| {
             let Some(serial) = self.before.resources.get(*id).map(|resource| resource.serial) else {
                 return false;
             };
-            // A reader that the run has not touched has the name of an earlier resource, if this one is new.
+            // If the deleted resource is new and the run has not touched the reader, the reader refers to an earlier
+            // resource of the same name.
             let may_have_it = self.before.resources.contains_key(&delete.id)
                 || self.changes.iter().any(|change| change.id == **id);
             may_have_it
                 && self.checker.readers.contains(&serial)
                 && !self.checker.may_stay.contains(&serial)
                 && !self.checker.adopted.contains(&serial)
-                && has(self.before, id)
-                && (has(self.after, id) || run.intent.command == Command::Destroy)
+                && self.before.stack(reader).has_resource(id)
+                && (self.after.stack(reader).has_resource(id) || run.intent.command == Command::Destroy)
         };
+
         let Some(victim) = delete.users.iter().find(is_victim) else { return Ok(()) };
         let detail = || format!("{owner} deletes {}, which {victim} of {reader} has", delete.id);
+
         // The reader may have got the value before the resource has moved.
         let former = delete.result.ok().and_then(|serial| self.checker.former_owners.get(&serial));
         let reads = |through: &BTreeSet<StackName>| {
@@ -86,25 +91,30 @@ impl Scene<'_> {
                     .flatten()
                     .any(|earlier| self.reads_from(reader, *earlier, &BTreeSet::new()))
         };
+
         if run.intent.is_scheduled() {
             let what = (Invariant::NothingHeldGoes, "a scheduled run deletes under a reader");
             return ensure(!reads(&STACKS.into()), what, detail);
         }
+
         let takes_part =
             |stack: &StackName| run.intent.stacks.contains(stack) || self.has_to_follow(run, *stack);
         let members: BTreeSet<_> = STACKS.into_iter().filter(takes_part).collect();
-        // A stack that takes no part goes on passing the old value on, so its readers cannot get another.
+
+        // A stack outside of the run still outputs the old value, so its readers cannot get a new one.
         let passes_it_on =
             |stack: &StackName| *stack != owner && self.after.stack(*stack).has_output_naming(&delete.id);
         if STACKS.iter().filter(|name| !members.contains(name)).any(passes_it_on) {
             return Ok(());
         }
+
         // The user has asked to remove a stack that the new templates still read, so there is no new value.
         let mut planned =
             run.intent.versions.values().flat_map(|version| self.checker.versions[*version].reads());
         if run.intent.removes(owner) && planned.any(|(producer, _)| producer == owner) {
             return Ok(());
         }
+
         let what = (Invariant::NothingHeldGoes, "a resource is deleted under a reader in the same run");
         ensure(!members.contains(&reader) || !reads(&members), what, detail)
     }
@@ -120,7 +130,7 @@ impl Scene<'_> {
         })
     }
 
-    /// Whether nothing excuses a stack from following the run. One that reads an output which is gone is left alone.
+    /// Whether a run has to redeploy a stack with new values. A stack that reads an output which is gone is left alone.
     fn has_to_follow(&self, run: &Run, name: StackName) -> bool {
         let Some(stack) = self.checker.published(name) else { return false };
         let is_there = |(producer, number): &(StackName, u8)| {
@@ -151,7 +161,7 @@ impl Scene<'_> {
         )
     }
 
-    /// Returns the stacks whose outputs have other values after the runs than those which a reader has in a view.
+    /// Returns the producers whose outputs after the runs differ from the values that `reader` has in `view`.
     pub(super) fn outdated_reads(&self, view: &View, reader: StackName) -> BTreeSet<StackName> {
         let Some(stack) = self.checker.published(reader) else { return BTreeSet::new() };
         let seen = view.stack(reader);

@@ -1,4 +1,9 @@
-//! Follows which stacks may change each resource, and which resources may stay in AWS without a stack.
+//! Tracks which stacks may change each resource, and which resources may stay in AWS without a stack.
+//!
+//! The checker derives this from the creates that it has seen and from what users have asked for, not from cdkd's
+//! records. Before the checks of a run, ownership is widened to everything that the run was allowed to take. Afterwards
+//! it is narrowed to the stacks that still have the resource. Resources are identified by their *serial*, because names
+//! can be reused.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +15,15 @@ use crate::aws::cloud::{Change, Operation, QUEUE};
 use crate::run::{Command, Run};
 
 impl Checker {
-    /// A rollback to a deploy in which a resource was forgotten forgets whatever has its logical id now.
+    /// A stack *forgets* a resource when a user removes it from the record without deleting it. A rollback to such a
+    /// state forgets the resource that has the same logical id now.
     pub(super) fn note_forgotten(&mut self, runs: &[Run]) {
-        for intent in runs
-            .iter()
-            .map(|run| &run.intent)
-            .filter(|intent| intent.is_rollback() && intent.changes_resources())
-        {
+        for run in runs {
+            let intent = &run.intent;
+            if !intent.is_rollback() || !intent.changes_resources() {
+                continue;
+            }
+
             let reach = self.past.reach(intent);
             for stack in intent.stacks.iter().copied() {
                 for (path, id) in reach.pictures_of(stack).flat_map(|picture| &picture.forgotten) {
@@ -38,15 +45,16 @@ impl Checker {
         }
         self.may_stay.extend(&account.cloud.borrow().retained);
 
-        // What was still to be deleted does not go to CloudFormation (docs/guides/release.md).
+        // A release does not hand the pending deletes to CloudFormation, so they stay (docs/guides/release.md).
         for stack in STACKS.into_iter().filter(|name| after.stack(*name).is_in_cloudformation) {
             let seen = self.view.stack(stack);
-            let is_left =
-                |id: &String| seen.lists(id) && !after.stack(stack).ids.values().any(|listed| listed == id);
-            if !self.is_plain(stack) {
-                self.may_stay.extend(
-                    after.resources.iter().filter(|(id, _)| is_left(id)).map(|(_, resource)| resource.serial),
-                );
+            if self.is_plain(stack) {
+                continue;
+            }
+            for (id, resource) in &after.resources {
+                if seen.lists(id) && !after.stack(stack).has_resource(id) {
+                    self.may_stay.insert(resource.serial);
+                }
             }
         }
 
@@ -85,17 +93,6 @@ impl Checker {
                 owners.extend(intent.adopted.get(id));
                 self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));
 
-                // The template that replaces a resource decides whether the old one stays.
-                let is_retained_now = members.iter().any(|stack| {
-                    let version = intent.versions.get(stack).copied().or(self.view.stack(*stack).version);
-                    let resources = version.into_iter().flat_map(|version| &self.versions[version].resources);
-                    let mut retained = resources.filter(|(_, resource)| resource.is_retained);
-                    retained.any(|(slot, resource)| {
-                        self.view.stack(*stack).ids.get(&resource.path(*slot)) == Some(id)
-                    })
-                });
-                let is_replaced =
-                    !STACKS.iter().any(|name| after.stack(*name).ids.values().any(|listed| listed == id));
                 let is_named = warnings.split('`').any(|quoted| quoted == id)
                     && !STACKS.iter().any(|name| after.stack(*name).lists(id));
                 // Beside another run, the logical id to retain may stand for a new resource.
@@ -104,19 +101,13 @@ impl Checker {
                     && owners
                         .iter()
                         .any(|name| intent.stacks.contains(name) && !after.stack(*name).lists(id));
-                // Whoever keeps a logical id also keeps the replaced resources that wait for their deletes under it.
-                let is_kept_along = intent.stacks.iter().map(|name| self.view.stack(*name)).any(|seen| {
-                    seen.pending
-                        .get(id)
-                        .and_then(|path| seen.ids.get(path))
-                        .is_some_and(|live| intent.kept.contains(live))
-                });
+
                 if intent.kept.contains(id)
-                    || is_kept_along
+                    || self.is_kept_with_its_logical_id(run, id)
                     || is_named
                     || run.has_left_tainted(id)
                     || is_retained
-                    || is_retained_now && is_replaced
+                    || self.is_retained_by_template(run, &members, id) && !after.has_resource(id)
                 {
                     self.may_stay.insert(resource.serial);
                 }
@@ -124,6 +115,36 @@ impl Checker {
         }
     }
 
+    /// Whether the template that a run deploys retains a resource. That template decides if the resource is replaced.
+    fn is_retained_by_template(&self, run: &Run, members: &BTreeSet<StackName>, id: &str) -> bool {
+        for stack in members {
+            let seen = self.view.stack(*stack);
+            let Some(version) = run.intent.versions.get(stack).copied().or(seen.version) else { continue };
+
+            for (slot, resource) in &self.versions[version].resources {
+                if resource.is_retained && seen.ids.get(&resource.path(*slot)).is_some_and(|own| own == id) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// A user who keeps a logical id also keeps its replaced resources that are still waiting to be deleted.
+    fn is_kept_with_its_logical_id(&self, run: &Run, id: &str) -> bool {
+        for stack in &run.intent.stacks {
+            let seen = self.view.stack(*stack);
+            if let Some(path) = seen.pending.get(id)
+                && let Some(current_id) = seen.ids.get(path)
+                && run.intent.kept.contains(current_id)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Notes the resources that successful runs have imported, or adopted from CloudFormation.
     pub(super) fn note_imported(&mut self, runs: &[Run], after: &View) {
         for run in runs.iter().filter(|run| run.has_succeeded() && run.intent.command != Command::Plan) {
             let is_adoption = |stack: &&StackName| {
@@ -169,21 +190,21 @@ impl Checker {
         serial(&self.view) == serial(after) && !STACKS.iter().any(|name| self.view.stack(*name).lists(id))
     }
 
-    /// Takes resources from the stacks that have let go of them, unless that would hide a leak.
+    /// Removes the owners that no longer have a resource. A resource that must not stay in AWS keeps its owners if none
+    /// would be left, so that a later check reports the leak.
     pub(super) fn narrow_owners(&mut self) {
         for (id, resource) in &self.view.resources {
             let owners = self.owners.entry(resource.serial).or_default();
-            let has_it = |owner: &StackName| {
+            let still_has_resource = |owner: &StackName| {
                 let seen = STACKS.contains(owner).then(|| self.view.stack(*owner));
                 let mut departures = STACKS.iter().flat_map(|name| &self.view.stack(*name).departures);
-                seen.is_none_or(|seen| {
-                    seen.has_journal || seen.lists(id) || seen.ids.values().any(|listed| listed == id)
-                }) || departures.any(|departure| departure.id == *id && departure.to.0 == *owner)
+                seen.is_none_or(|seen| seen.has_journal || seen.lists(id) || seen.has_resource(id))
+                    || departures.any(|departure| departure.id == *id && departure.to.0 == *owner)
             };
-            let left: BTreeSet<_> = owners.iter().copied().filter(has_it).collect();
-            self.former_owners.entry(resource.serial).or_default().extend(&left);
-            if !left.is_empty() || self.may_stay.contains(&resource.serial) {
-                *owners = left;
+            let remaining: BTreeSet<_> = owners.iter().copied().filter(still_has_resource).collect();
+            self.former_owners.entry(resource.serial).or_default().extend(&remaining);
+            if !remaining.is_empty() || self.may_stay.contains(&resource.serial) {
+                *owners = remaining;
             }
         }
     }

@@ -1,5 +1,8 @@
-//! After a rollback, the picture is one that a complete deploy has left, apart from values that are looked up, and from what was
-//! deleted or retained since. No store of that picture is deleted.
+//! Checks a rollback that a user has requested. `undo.rs` checks the automatic rollback of a failed deploy.
+//!
+//! Afterwards the stacks have to match a *picture*, the state that an earlier complete deploy has left (see `past.rs`).
+//! Values that are looked up, and resources that were deleted or retained since, may differ. The rollback must not
+//! delete a *store* of that picture: a resource with data, which in the simulation is a queue.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +73,8 @@ impl Scene<'_> {
         deletes.filter_map(|change| change.result.ok()).collect()
     }
 
-    /// Returns the stacks of a rollback, and those of the deploy that it reverses, unless others have had them since the target.
+    /// Returns the stacks that have to match the target: the stacks of the rollback, and those of the deploy that it
+    /// reverses, unless another app or user has changed them since the target.
     fn stacks_to_compare(&self, run: &Run, reach: &Reach<'_>, target: usize) -> BTreeSet<StackName> {
         let mut stacks = &run.intent.stacks | &run.intent.former;
         let &[rolled_back] = reach.rolled_back.as_slice() else { return stacks };
@@ -93,7 +97,7 @@ impl Scene<'_> {
         stacks
     }
 
-    /// Says how a stack differs from its earlier picture. Without one, it did not exist.
+    /// Describes how a stack differs from its `earlier` picture, which is `None` if the stack did not exist.
     fn difference(&self, run: &Run, stack: StackName, earlier: Option<&StackPicture>) -> Option<String> {
         let seen = self.after.stack(stack);
         let version = earlier.map(|earlier| earlier.version);
@@ -112,21 +116,21 @@ impl Scene<'_> {
         for (slot, declared) in &self.checker.versions[earlier.version].resources {
             let path = declared.path(*slot);
             let Some(was) = earlier.resources.get(&path) else { continue };
-            let is = seen.ids.get(&path).and_then(|id| self.after.resources.get(id));
+            let current = seen.ids.get(&path).and_then(|id| self.after.resources.get(id));
 
             let is_literal = matches!(declared.value, Source::Nothing | Source::Word(_) | Source::Parameter);
-            let is_equal = is.is_some_and(|is| {
-                (is.mark(), is.tags().get(TAG)) == (was.mark(), was.tags().get(TAG))
-                    && (!is_literal || is.value() == was.value())
+            let is_equal = current.is_some_and(|current| {
+                (current.mark(), current.tags().get(TAG)) == (was.mark(), was.tags().get(TAG))
+                    && (!is_literal || current.value() == was.value())
             });
             // An import leaves a resource as it is, and a rollback does not change that a stack has forgotten one.
             let is_exempt = self.checker.adopted.contains(&was.serial)
-                || self.checker.known(stack).forgotten.contains_key(&path) && is.is_none();
+                || self.checker.known(stack).forgotten.contains_key(&path) && current.is_none();
             if !is_equal && !is_exempt {
-                return Some(format!("{stack}.{path} is {is:?} instead of {was:?}"));
+                return Some(format!("{stack}.{path} is {current:?} instead of {was:?}"));
             }
 
-            let is_twin = is.is_some_and(|is| is.serial != was.serial);
+            let is_twin = current.is_some_and(|current| current.serial != was.serial);
             if is_twin && run.intent.stacks.contains(&stack) && self.can_return(run, was) {
                 return Some(format!(
                     "{stack}.{path} is another queue than {}, which still exists",
@@ -137,7 +141,8 @@ impl Scene<'_> {
         None
     }
 
-    /// Whether a resource is a queue that still exists, unless another stack has left it in AWS and taken its history along.
+    /// Whether a rollback has to reuse the resource `was`: it is a queue that still exists. A queue that a stack
+    /// outside of the rollback has retained is excused, because only that stack's history knows it.
     fn can_return(&self, run: &Run, was: &Resource) -> bool {
         let Some((id, _)) = self.before.resources.iter().find(|(_, resource)| resource.serial == was.serial)
         else {
@@ -151,7 +156,8 @@ impl Scene<'_> {
     }
 }
 
-/// Whether a rollback may land on what a run has left. Whoever names a run gets what was there before it, complete or not.
+/// Whether a rollback may return to the picture that `run` has left. A rollback to a named run gets the picture before
+/// that run, complete or not.
 fn is_target(rollback: &Run, reach: &Reach<'_>, run: &PastRun, stacks: &BTreeSet<StackName>) -> bool {
     let has_stack = |stacks: &BTreeSet<StackName>| !(&run.members | &run.changed).is_disjoint(stacks);
     let is_related =

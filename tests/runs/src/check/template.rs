@@ -1,4 +1,8 @@
-//! Checks that each stack has published the version that it should, and that the cloud has what that version says.
+//! Checks the invariant `SuccessMeansTheTemplate`: after a successful deploy, the resources, outputs and exports of a
+//! stack in the simulated AWS match its template.
+//!
+//! It also checks that only a deploy of the app gives a stack another template *version*, and that exactly those
+//! consumers *follow* (are redeployed) whose imported values have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,12 +67,15 @@ impl Scene<'_> {
         };
         let is_result_of = |run: &&Run| {
             let given = run.intent.restored.get(&name).or(run.intent.parameter.as_ref());
+            let known = self.checker.known(name);
+            // The records of the command line tool have no parameters.
+            let was_reset = known.is_of_tool && after.parameter == DEFAULT_WORD;
+            // A new stack takes over the parameters of a stack that is renamed.
+            let may_be_inherited = !run.intent.former.is_empty();
             let is_remembered = after.parameter == before.parameter
-                // The records of the tool have no parameters.
-|| self.checker.known(name).is_of_tool && after.parameter == DEFAULT_WORD
-|| self.checker.known(name).words.contains(&after.parameter)
-                // A new stack takes over the parameters of one that is renamed.
-                || !run.intent.former.is_empty()
+                || was_reset
+                || known.words.contains(&after.parameter)
+                || may_be_inherited
                 || runs.len() > 1;
             let has_word = match given {
                 Some(word) => after.parameter == *word,
@@ -79,6 +86,7 @@ impl Scene<'_> {
             after.version == run.intent.versions.get(&name).copied()
                 && (after.version.is_some() && has_word || removes)
         };
+
         let has_to_change = |run: &&Run| run.intent.versions.contains_key(&name) && has_published(run, name);
         let stays = (before.version, &before.parameter) == (after.version, &after.parameter)
             && !runs.iter().any(has_to_change);
@@ -126,9 +134,9 @@ impl Scene<'_> {
         }]
     }
 
-    /// Whether an import or a read may have had a value between two runs that have both changed its stack. A reader is also left alone
-    /// if it has the value that its producer has then failed to publish.
-    fn is_fleeting(&self, source: &Source) -> bool {
+    /// Whether the checker cannot know the value of an import or a read. Two overlapping runs may both have changed the
+    /// producer. Or the reader may have a value that its producer then failed to publish.
+    fn is_unknowable(&self, source: &Source) -> bool {
         if let Source::Read(producer, _) = source
             && self
                 .runs
@@ -152,7 +160,7 @@ impl Scene<'_> {
                 let values = self.values(name, stack, source);
                 let fits = found.is_some_and(|found| values.iter().any(|value| value == found));
                 ensure(
-                    fits || self.is_untouched(run, name, stack, source) || self.is_fleeting(source),
+                    fits || self.is_untouched(run, name, stack, source) || self.is_unknowable(source),
                     success("an output has another value than its template"),
                     || format!("{number} of {name} is {found:?}, and should be {values:?}"),
                 )?;
@@ -161,7 +169,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// An adopted resource stays as it was, and a forgotten one takes its outputs along.
+    /// Whether a value need not match the template: an adopted resource stays as it was, and the outputs of a forgotten
+    /// resource go with it.
     fn is_untouched(&self, run: &Run, name: StackName, stack: &Stack, source: &Source) -> bool {
         let is_forgotten =
             |slot: Slot| !self.after.stack(name).ids.contains_key(&stack.resources[&slot].path(slot));
@@ -170,7 +179,7 @@ impl Scene<'_> {
 
     fn check_resources(&self, run: &Run, name: StackName, stack: &Stack) -> Checked {
         let seen = self.after.stack(name);
-        let mut bound = BTreeSet::new();
+        let mut expected_ids = BTreeSet::new();
         for (slot, resource) in &stack.resources {
             let path = resource.path(*slot);
             let is_forgotten = run.intent.command != Command::Deploy
@@ -180,11 +189,13 @@ impl Scene<'_> {
                 continue;
             }
             let found = seen.ids.get(&path).and_then(|id| Some((id, self.after.resources.get(id)?)));
-            let is_own = found
-                .is_some_and(|(id, resource)| self.checker.owns(name, resource.serial) && bound.insert(id));
+            let is_own = found.is_some_and(|(id, resource)| {
+                self.checker.owns(name, resource.serial) && expected_ids.insert(id)
+            });
             ensure(is_own, success("a resource of the template is missing"), || {
                 format!("{name}.{path} is {found:?}")
             })?;
+
             // An adoption changes nothing, and the tool has only added to the stack.
             let is_untouched = matches!(run.intent.command, Command::Adopt | Command::Other);
             if !is_untouched
@@ -196,14 +207,15 @@ impl Scene<'_> {
                 let is_live = found.is_some_and(|(id, _)| !self.after.updating.contains(id));
                 ensure(is_live, success("a function is still being updated"), || format!("{name}.{path}"))?;
                 self.check_alias(name, *slot, resource)?;
-                bound.extend(seen.ids.get(&resource.version_path(*slot)));
-                bound.extend(seen.ids.get(&resource.alias_path(*slot)));
+                expected_ids.extend(seen.ids.get(&resource.version_path(*slot)));
+                expected_ids.extend(seen.ids.get(&resource.alias_path(*slot)));
             }
         }
-        bound.extend(seen.ids.get(OPTIONAL));
+        expected_ids.extend(seen.ids.get(OPTIONAL));
         if run.outcome(name) == "deletesPending" || !seen.retired.is_empty() {
             return Ok(());
         }
+
         let is_extra = |(id, resource): &(&String, &crate::aws::cloud::Resource)| {
             let is_elsewhere = STACKS.iter().any(|other| {
                 let seen = self.after.stack(*other);
@@ -214,7 +226,7 @@ impl Scene<'_> {
                 self.checker.owners.get(&resource.serial).is_some_and(|owners| owners.len() > 1);
             let is_leftover = seen.lists(id) && run.warns_of_pending_delete();
             self.checker.owns(name, resource.serial)
-                && !bound.contains(id)
+                && !expected_ids.contains(id)
                 && !is_leftover
                 && !self.checker.may_stay.contains(&resource.serial)
                 && !(has_other_owner && (is_elsewhere || self.has_faults()))
@@ -236,8 +248,9 @@ impl Scene<'_> {
         } else {
             live.value().to_owned()
         };
-        let has_value = values(&resource.value).contains(&value) || self.is_fleeting(&resource.value);
+        let has_value = values(&resource.value).contains(&value) || self.is_unknowable(&resource.value);
         let has_tag = live.tags().get(TAG).cloned() == stack.tag.map(|tag| json!(format!("t{tag}")));
+
         let fits = match resource.kind {
             Kind::Layer => text(&properties["Content"], "S3Key") == asset_of(resource),
             Kind::Param | Kind::Switch | Kind::Function | Kind::Handler => {
@@ -246,7 +259,7 @@ impl Scene<'_> {
             Kind::Custom => has_value && live.mark() == Some(resource.mark),
             Kind::Queue => {
                 let has_name = resource.name == Source::Nothing
-                    || self.is_fleeting(&resource.name)
+                    || self.is_unknowable(&resource.name)
                     || values(&resource.name)
                         .iter()
                         .any(|word| properties["QueueName"] == resource.queue_name(word));
@@ -271,7 +284,7 @@ impl Scene<'_> {
                     && !seen.withdrawn.contains(export);
                 let is_untouched = self.is_untouched(run, name, stack, &definition.value);
                 ensure(
-                    fits || is_untouched || self.is_fleeting(&definition.value),
+                    fits || is_untouched || self.is_unknowable(&definition.value),
                     success("an export has another value than its template"),
                     || format!("{export} of {name} is {found:?}, and should be {values:?}"),
                 )?;
@@ -288,13 +301,22 @@ impl Scene<'_> {
         ensure(extra.is_none(), success("a stack keeps an export that its template does not have"), || {
             format!("{name}: {extra:?}")
         })?;
-        // A fault in the clean-up may leave the proxy stack for the next deploy.
+
+        self.check_proxy_stack(run, name, stack)
+    }
+
+    /// The proxy stack in CloudFormation has to mirror the exports of a stack, except secrets.
+    fn check_proxy_stack(&self, run: &Run, name: StackName, stack: &Stack) -> Checked {
+        let seen = self.after.stack(name);
+        let is_pending = run.outcome(name) == "deletesPending";
         let Some(has_exports) = self.proxy_exports(name) else {
             return Ok(());
         };
+        // A fault in the clean-up may leave the proxy stack for the next deploy.
         if !seen.has_record || is_pending && self.has_faults() {
             return Ok(());
         }
+
         let plain = |(export, value): (&String, &String)| {
             (revealed(value) == *value && value != LEAKED.1).then(|| (export.clone(), value.clone()))
         };
@@ -313,6 +335,7 @@ impl Scene<'_> {
             })
         };
         let is_settled = |export: &str| is_settled(export) && !(is_pending && is_elsewhere(export));
+
         let wanted: BTreeMap<_, _> = seen
             .exports
             .iter()
@@ -383,7 +406,8 @@ impl Scene<'_> {
             || earlier.is_some_and(|value| *value != now)
     }
 
-    /// A run that only adds resources leaves a consumer as a failed deploy has left it, if that has given it no other values.
+    /// A run that only adds resources must not touch a consumer whose own deploy has failed, if that consumer already
+    /// has the current values.
     fn check_left_alone(&self, run: &Run, name: StackName, stack: &Stack) -> Checked {
         let (own, others): (Vec<_>, Vec<_>) =
             self.changes.iter().partition(|change| change.actor.stack.starts_with(name));
@@ -417,19 +441,21 @@ impl Scene<'_> {
                 self.check_left_alone(run, name, stack)?;
                 continue;
             }
+
             let imports = &self.checker.known(name).imports;
             let is_new = |import: &&str| {
                 let now = self.after.export(import).map(|(_, value)| value);
                 now.is_some_and(|now| imports.get(*import).is_some_and(|had| !had.contains(now)))
             };
-            let of_run = |import: &&str| {
+            let is_exported_by_run = |import: &&str| {
                 self.after.export(import).is_some_and(|(exporter, _)| members.contains(&exporter))
             };
             let changed = |import: &&str| {
                 self.before.export(import).map(|exporter| exporter.1)
                     != self.after.export(import).map(|exporter| exporter.1)
             };
-            let stale = stack.imports().into_iter().filter(is_new).find(of_run);
+
+            let stale = stack.imports().into_iter().filter(is_new).find(is_exported_by_run);
             let detail = || format!("{name} has {imports:?}");
             if run.intent.options.on_export_change == OnExportChange::Refuse
                 && self.before.stack(name).has_record
@@ -441,6 +467,7 @@ impl Scene<'_> {
                     detail,
                 )?;
             }
+
             if run.intent.follows() && run.has_succeeded() && self.checker.can_follow(name) {
                 let has_followed = run.outcome(name) == "deployed";
                 // A stack that reads an output which is gone cannot be deployed.
@@ -451,12 +478,17 @@ impl Scene<'_> {
                     success("a consumer does not follow"),
                     detail,
                 )?;
-                let may_be_stale = stack.imports().iter().any(|import| is_new(import) || self.has_other_origin(name, import))
-                        || imports.values().any(|values| values.len() != 1)
-                        || self.checker.known(name).may_have_passing_value
-                        // The record of an earlier version of cdkd does not say which values the stack has.
-                        || !self.checker.past.has_revision(name)
-                        || !self.outdated_reads(self.before, name).is_empty();
+                let has_new_import = stack
+                    .imports()
+                    .iter()
+                    .any(|import| is_new(import) || self.has_other_origin(name, import));
+                // The record of an earlier version of cdkd does not say which values the stack has.
+                let has_old_record = !self.checker.past.has_revision(name);
+                let may_be_stale = has_new_import
+                    || imports.values().any(|values| values.len() != 1)
+                    || self.checker.known(name).may_have_passing_value
+                    || has_old_record
+                    || !self.outdated_reads(self.before, name).is_empty();
                 ensure(
                     !has_followed || may_be_stale || self.has_faults(),
                     success("a consumer without an old value is deployed"),

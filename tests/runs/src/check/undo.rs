@@ -1,5 +1,8 @@
-//! After a failed deploy, the picture of a stack is the one before, apart from new resources that are retained or cannot be deleted,
-//! and from what AWS cannot roll back. A delete that fails never keeps an old resource from its old properties.
+//! Checks the automatic rollback of a failed deploy (`FailedDeployIsRolledBack`).
+//!
+//! Each old resource has to have its old properties again, and each new one has to be gone, unless it is retained. The
+//! only excuse is a *setback* during the rollback itself: a request that AWS has refused or failed. A failed delete
+//! never excuses an old resource that is not restored.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +21,8 @@ struct Setback<'a> {
     is_delete: bool,
 }
 
-/// An update that has taken effect, although AWS has reported its failure. If its run leaves it so, the next rollback returns to the
-/// last values that AWS has confirmed, as that of CloudFormation does.
+/// An update that took effect although AWS reported a failure. If its run leaves the resource like that, the next
+/// rollback returns to the last values that AWS confirmed, as CloudFormation does.
 pub struct FailedUpdate {
     confirmed: Resource,
     left: Resource,
@@ -42,14 +45,14 @@ impl Checker {
 impl Scene<'_> {
     /// Whether an imported resource differs only in properties with text values, and the run says that its stack is not as before.
     /// The values from before the import may be secrets, so cdkd has not stored them.
-    pub(super) fn lacks_only_imported_texts(&self, run: &Run, is: &Resource, was: &Resource) -> bool {
+    pub(super) fn lacks_only_imported_texts(&self, run: &Run, current: &Resource, was: &Resource) -> bool {
         let checker = self.checker;
         let is_first_update =
             checker.adopted.contains(&was.serial) && !checker.updated_since_import.contains(&was.serial);
         let is_admitted =
             STACKS.iter().any(|stack| checker.owns(*stack, was.serial) && run.outcome(*stack) == "failed");
 
-        let mut restored = is.clone();
+        let mut restored = current.clone();
         for (name, value) in was.properties.as_object().into_iter().flatten() {
             if value.is_string() {
                 restored.properties[name] = value.clone();
@@ -71,11 +74,11 @@ impl Scene<'_> {
         self.changes.iter().filter(has_failed).filter_map(failed).collect()
     }
 
-    fn is_as_before(&self, is: &Resource, was: &Resource) -> bool {
+    fn is_as_before(&self, current: &Resource, was: &Resource) -> bool {
         let is_rolled_back =
-            |update: &FailedUpdate| looks_like(&update.left, was) && looks_like(is, &update.confirmed);
+            |update: &FailedUpdate| looks_like(&update.left, was) && looks_like(current, &update.confirmed);
 
-        looks_like(is, was) || self.checker.failed_updates.iter().any(is_rolled_back)
+        looks_like(current, was) || self.checker.failed_updates.iter().any(is_rolled_back)
     }
 
     pub(super) fn check_automatic_rollback(&self) -> Checked {
@@ -104,18 +107,19 @@ impl Scene<'_> {
         let is_disturbed = setbacks.len() + usize::from(is_called_off) > 1 && !claims_rollback(run, stack);
 
         for (id, first) in self.first_calls(run, stack) {
-            let is = self.after.resources.get(id);
-            let detail = || format!("{stack}: {id} was {:?}, and is {is:?}", first.found);
+            let current = self.after.resources.get(id);
+            let detail = || format!("{stack}: {id} was {:?}, and is {current:?}", first.found);
             let Some(was) = &first.found else {
-                let may_stay = is.is_none_or(|new| self.checker.may_stay.contains(&new.serial));
+                let may_stay = current.is_none_or(|new| self.checker.may_stay.contains(&new.serial));
                 ensure(may_stay || is_disturbed, law("a new resource stays"), detail)?;
                 continue;
             };
 
             let cannot_be_restored = is_disturbed
                 && setbacks.iter().any(|setback| !setback.is_delete && setback.request.contains(id));
-            let is_as_before = is
-                .is_some_and(|is| self.is_as_before(is, was) || self.lacks_only_imported_texts(run, is, was));
+            let is_as_before = current.is_some_and(|current| {
+                self.is_as_before(current, was) || self.lacks_only_imported_texts(run, current, was)
+            });
             ensure(is_as_before || cannot_be_restored, law("an old resource is not as before"), detail)?;
         }
         Ok(())
@@ -159,6 +163,6 @@ fn claims_rollback(run: &Run, stack: StackName) -> bool {
     ["rolledBack", "notStarted"].contains(&run.outcome(stack))
 }
 
-fn looks_like(is: &Resource, was: &Resource) -> bool {
-    is.serial == was.serial && is.comparable_properties() == was.comparable_properties()
+fn looks_like(current: &Resource, was: &Resource) -> bool {
+    current.serial == was.serial && current.comparable_properties() == was.comparable_properties()
 }

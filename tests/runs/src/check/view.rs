@@ -1,7 +1,9 @@
-//! What the account looks like between runs.
+//! Takes a snapshot of the simulated account between runs. The checks compare the [`View`] before a run with the one
+//! after it.
 //!
-//! Records are read as plain JSON, and only as witnesses: they say which version a stack has published, and which resource stands
-//! for a logical id. The checks then ask the cloud whether that is true. What a stack holds is never taken from them.
+//! State records are read as plain JSON, without cdkd's code. They only say which version a stack has published, and
+//! which resource stands for a logical id. The checks then ask the simulated AWS whether that is true. Which resources
+//! of other stacks a stack uses is never taken from the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +38,7 @@ pub struct Seen {
     pub has_proxy: bool,
     /// Whether a resource is on its way into the stack or out of it.
     pub is_moving: bool,
-    /// The resources that have left for other stacks, and that it has not let go of.
+    /// The resources that are moving to other stacks, and that this stack's record still lists.
     pub departures: Vec<Departure>,
     /// The other stacks in its moves that are not finished.
     partners: BTreeSet<StackName>,
@@ -56,10 +58,11 @@ pub struct Seen {
     pub outputs: BTreeMap<String, String>,
     pub withdrawn: BTreeSet<String>,
     pub retired: BTreeSet<String>,
-    /// The rows of its records, as a text.
+    /// Its records as JSON text.
     rows: String,
 }
 
+/// A resource that is moving out of a stack: its physical id, its old path, and its new stack and path.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Departure {
     pub id: String,
@@ -72,7 +75,12 @@ impl Seen {
         self.has_record || self.has_journal || self.is_in_cloudformation
     }
 
-    /// Whether a record has a row for this resource, if only to delete it.
+    /// Whether a logical id of the stack has this physical id now.
+    pub fn has_resource(&self, id: &str) -> bool {
+        self.ids.values().any(|own| own == id)
+    }
+
+    /// Whether a record mentions this physical id, if only as a resource to delete.
     pub fn lists(&self, id: &str) -> bool {
         self.rows.contains(&format!("\"physicalId\":\"{id}\""))
     }
@@ -81,6 +89,7 @@ impl Seen {
         self.outputs.values().any(|value| named_by(value).is_some_and(|named| named == id))
     }
 
+    /// Reads the output in which each simulated stack publishes `{version}/{parameter}`.
     fn set_version(&mut self, output: &str) {
         let (version, parameter) = output.split_once('/').unwrap_or(("", DEFAULT_WORD));
         self.version = version.parse().ok();
@@ -91,6 +100,7 @@ impl Seen {
         let fields = |name: &str| record[name].as_object().into_iter().flatten();
         let rows = fields("resources").filter(|(_, row)| row["resourceType"] != NESTED);
         self.ids.extend(rows.map(|(id, row)| (format!("{path}{id}"), text(row, "physicalId").to_owned())));
+
         let names = record["exportNames"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let exports = names.filter_map(|name| Some((name, record["outputs"].get(name)?)));
         let exports = exports.chain(fields("withdrawing").map(|(name, value)| (name.as_str(), value)));
@@ -100,6 +110,7 @@ impl Seen {
         );
         self.withdrawn.extend(fields("withdrawing").map(|(name, _)| name.clone()));
         self.retired.extend(fields("retired").map(|(name, _)| name.clone()));
+
         let stack_of = |place: &Value| text(place, "stack").chars().next();
         for row in record["pendingDeletes"].as_array().into_iter().flatten() {
             let to = &row["metadata"]["cdkd"]["departure"]["to"];
@@ -115,9 +126,11 @@ impl Seen {
                 to: (stack, text(to, "logicalId").to_owned()),
             });
         }
+
         let sources =
             fields("resources").filter_map(|(_, row)| stack_of(&row["metadata"]["cdkd"]["arrival"]["from"]));
         self.partners.extend(sources);
+
         let text = record.to_string();
         self.is_moving |= text.contains("\"departure\":") || text.contains("\"arrival\":");
         self.is_protected |= record["deploy"]["terminationProtection"] == true;
@@ -128,7 +141,7 @@ impl Seen {
 
 pub struct View {
     stacks: BTreeMap<StackName, Seen>,
-    /// The resources that are no things. The [ledger](super::things::Ledger) has those.
+    /// The resources by physical id, except the *things*, which the [ledger](super::things::Ledger) tracks.
     pub resources: BTreeMap<String, Resource>,
     /// The functions that are pending, or whose updates Lambda is still applying.
     pub updating: BTreeSet<String>,
@@ -144,7 +157,7 @@ impl Default for View {
 
 impl View {
     pub fn from_account(account: &Account) -> Self {
-        let stacks = STACKS.map(|name| (name, see(account, &name.to_string()))).into();
+        let stacks = STACKS.map(|name| (name, read_stack(account, &name.to_string()))).into();
         let cloud = account.cloud.borrow();
         let mut resources = cloud.resources.clone();
         resources.retain(|_, resource| !is_thing(resource));
@@ -156,6 +169,11 @@ impl View {
 
     pub fn stack(&self, name: StackName) -> &Seen {
         &self.stacks[&name]
+    }
+
+    /// Whether a logical id of any stack has this physical id now.
+    pub fn has_resource(&self, id: &str) -> bool {
+        self.stacks.values().any(|seen| seen.has_resource(id))
     }
 
     /// Whether a move between two stacks is not finished.
@@ -202,12 +220,13 @@ impl View {
     }
 }
 
-fn see(account: &Account, name: &str) -> Seen {
+fn read_stack(account: &Account, name: &str) -> Seen {
     let s3 = account.s3.borrow();
     let stacks = account.cloudformation.borrow();
     let read = |stack: &str| {
         serde_json::from_slice::<Value>(&s3.current(STATE_BUCKET, &record_key(stack))?.body).ok()
     };
+
     let found = stacks.by_name.get(name);
     let has_proxy = found.is_some_and(|stack| cdkd_core::references::proxy::is_proxy(&stack.template));
     let mut seen = Seen {
@@ -217,6 +236,7 @@ fn see(account: &Account, name: &str) -> Seen {
         parameter: DEFAULT_WORD.to_owned(),
         ..Seen::default()
     };
+
     if let Some(record) = read(name) {
         seen.has_record = true;
         seen.expires = record["deploy"]["expiresAt"].is_number();
@@ -230,6 +250,7 @@ fn see(account: &Account, name: &str) -> Seen {
         seen.add_record("", &record);
         seen.add_record(&format!("{INNER}~"), &read(&format!("{name}~{INNER}")).unwrap_or_default());
     }
+
     if let Some(stack) = found
         && !has_proxy
         && seen.version.is_none()

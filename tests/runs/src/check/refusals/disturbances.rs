@@ -1,4 +1,5 @@
-//! Confirms that a fault or another run explains an error.
+//! Decides whether an injected fault or an overlapping run explains the error of a run. Such an error is no needless
+//! refusal, so the parent module asks here before it looks for a reason in the app.
 
 use super::Scene;
 use crate::aws::cloud::Operation;
@@ -6,7 +7,8 @@ use crate::aws::faults::{Incident, MESSAGE, Mishap, Target};
 use crate::run::{Failure, Run};
 
 impl Scene<'_> {
-    /// An error has to name its fault. A request for a resource that only has to be repeated is no reason to fail.
+    /// Whether an injected fault explains an error. The error has to quote the fault. A transient fault in a request
+    /// for a resource is no reason to fail, because cdkd has to retry it.
     pub(super) fn is_caused_by_fault(&self, run: &Run, failure: &Failure) -> bool {
         // If a person has invoked a function, no state machine invokes it again when its process dies.
         let has_died = self.faults.iter().any(|fault| matches!(fault.mishap, Mishap::Dies | Mishap::Killed));
@@ -28,11 +30,13 @@ impl Scene<'_> {
         let said = format!("{} {}", failure.message, run.result);
         let is_named = said.contains(MESSAGE) || said.contains("S3 denied access");
 
-        // The simulated S3 takes the place of the SDK, so its faults stand for those that have outlasted the retries of that.
+        // The simulated S3 replaces the SDK, so even its transient faults stand for those that outlast the SDK's
+        // retries.
         is_named && self.faults.iter().any(|fault| fault.is_lasting() || fault.target != Target::Resource)
     }
 
-    /// Whether another run may have caused an error. The checker cannot know which stacks the first has found.
+    /// Whether an overlapping run may have caused an error. The checker cannot know in which state the first run found
+    /// the stacks.
     pub(super) fn is_caused_by_other_run(&self, failure: &Failure) -> bool {
         let is_from_aws =
             ["ProvisioningFailed", "AccessDenied", "ServiceUnavailable", "Throttled", "Unexpected"]

@@ -1,7 +1,17 @@
-//! Tells what the stacks of a run will find when they read outputs and switches.
+//! Predicts what the stacks of a run find when they look values up, to confirm errors such as `OutputNotFound` and
+//! `ParameterNotFound`.
+//!
+//! A simulated stack looks up outputs with `Fn::GetStackOutput`, and *switches*: SSM parameters that another stack
+//! writes, and that decide the condition of its optional queue. A *mark* is the number that identifies a switch.
 
 use super::PlannedStacks;
 use crate::app::{Kind, Optional, STACKS, Source, Stack, StackName};
+
+/// The value of a switch before and after the run. It is `None` if the switch does not exist then.
+struct SwitchValues {
+    now: Option<String>,
+    planned: Option<String>,
+}
 
 impl PlannedStacks<'_> {
     /// Returns the value that an output will have, if it will exist.
@@ -12,7 +22,8 @@ impl PlannedStacks<'_> {
         }
     }
 
-    /// A reader whose output is gone cannot follow, and so counts as any stack outside of the run.
+    /// Removes the readers whose output is gone. cdkd cannot redeploy them, so they are like any stack outside of the
+    /// run.
     pub(super) fn leave_out_stranded_readers(&mut self) {
         for name in STACKS.into_iter().filter(|name| !self.run.intent.stacks.contains(name)) {
             let reads = self.planned.get(&name).map(Stack::reads).unwrap_or_default();
@@ -50,43 +61,46 @@ impl PlannedStacks<'_> {
         intent.is_scheduled() && STACKS.iter().filter(|name| !intent.removes(**name)).any(needs)
     }
 
-    /// Returns the value that a switch has now, and the one that it will have once its stack is deployed.
-    fn switch(&self, mark: u8) -> [Option<String>; 2] {
+    fn switch(&self, mark: u8) -> SwitchValues {
         let now = self.scene.before.switch(mark).map(str::to_owned);
         for (name, stack) in &self.planned {
-            if let Some(switch) = stack
-                .resources
-                .values()
-                .find(|resource| resource.kind == Kind::Switch && resource.mark == mark)
-            {
-                return [now, Some(self.value(*name, &switch.value))];
+            for resource in stack.resources.values() {
+                if resource.kind == Kind::Switch && resource.mark == mark {
+                    return SwitchValues { now, planned: Some(self.value(*name, &resource.value)) };
+                }
             }
         }
-        let goes = self
-            .planned
-            .keys()
-            .any(|name| self.scene.checker.owned_by(*name).any(|id| id == Kind::Switch.fixed_name(mark)));
-        [now.clone(), if goes { None } else { now }]
+
+        let switch_id = Kind::Switch.fixed_name(mark);
+        let is_deleted =
+            self.planned.keys().any(|name| self.scene.checker.owned_by(*name).any(|id| id == switch_id));
+        let planned = if is_deleted { None } else { now.clone() };
+        SwitchValues { now, planned }
     }
 
-    fn switches(&self) -> impl Iterator<Item = [Option<String>; 2]> {
+    fn switches(&self) -> impl Iterator<Item = SwitchValues> {
         self.planned.values().filter_map(|stack| Some(self.switch(stack.optional.as_ref()?.switch?)))
     }
 
     pub(super) fn lacks_switch(&self) -> bool {
-        self.switches().any(|[_, then]| then.is_none())
+        self.switches().any(|switch| switch.planned.is_none())
     }
 
-    /// Whether the run writes a switch that one of its stacks reads, so that this one has other steps than its plan.
+    /// Whether the run changes a switch that one of its stacks reads. That stack then does other steps than its plan
+    /// showed.
     pub(super) fn turns_switch(&self) -> bool {
-        self.switches().any(|[now, then]| now != then)
+        self.switches().any(|switch| switch.now != switch.planned)
     }
 
-    /// Whether the condition of a stack may have this value, in its plan or at its turn.
+    /// Whether the condition of a stack may have the value `is_on`, when the run is planned or when the stack is
+    /// deployed.
     pub(super) fn condition_may_be(&self, name: StackName, is_on: bool) -> bool {
         let Some(optional) = &self.planned[&name].optional else { return !is_on };
         let values = match optional.switch {
-            Some(mark) => self.switch(mark).to_vec(),
+            Some(mark) => {
+                let switch = self.switch(mark);
+                vec![switch.now, switch.planned]
+            }
             None => vec![Some(self.value(name, &Source::Parameter))],
         };
         values

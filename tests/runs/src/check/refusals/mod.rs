@@ -1,4 +1,7 @@
-//! Confirms the reason of each failure.
+//! Checks that cdkd never fails or refuses a run without a reason (`NoNeedlessRefusal`).
+//!
+//! For each failed run, `PlannedStacks` predicts from the templates and the simulated AWS what the run would have done,
+//! and looks for a fact that justifies the error code. The submodules have the facts for single topics.
 //!
 //! No error is acceptable by its code alone:
 //!
@@ -10,6 +13,7 @@
 //! | `CannotMove` | a resource that is to move and has several equal matches, would be replaced, enters a stack that expires or was left unfinished; a move that is rolled back without its new stack in the run; or a former stack with a resource that no file lists |
 //! | `StackHasActiveImportsError` | a stack that imports or holds what is removed; a read or a dependency counts only against an expiry |
 
+mod blockers;
 mod disturbances;
 mod lookups;
 mod moves;
@@ -19,13 +23,14 @@ mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
+use cdkd_core::input::options::{Approval, OnDataLoss, OnExportRemoval};
 use cdkd_core::protocol::journal::TOKEN_LIFE;
 use cdkd_core::timestamp::millis;
 
+use super::view::Seen;
 use super::{COMPLETE, Invariant, Scene, Violation};
 use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
-use crate::aws::cloud::{Change, Operation, PARAMETER, QUEUE, Refusal, named_by, text};
+use crate::aws::cloud::{Operation, QUEUE, Refusal, text};
 use crate::aws::{CDK_BUCKET, LEAKED, reference_to, settings};
 use crate::history::Rule;
 use crate::run::{Command, Preview, Run};
@@ -89,7 +94,7 @@ impl Scene<'_> {
 struct PlannedStacks<'a> {
     scene: &'a Scene<'a>,
     run: &'a Run,
-    /// What each stack of the run is to become. One that is to go has nothing.
+    /// The new template of each stack of the run. It is empty for a stack that is removed.
     planned: BTreeMap<StackName, Stack>,
 }
 
@@ -111,25 +116,77 @@ impl<'a> PlannedStacks<'a> {
         Self { scene, run, planned: planned.collect() }
     }
 
+    /// Returns the reason that justifies an error code, or `None` if the refusal is needless.
     fn reason(&self, code: &str) -> Option<Reason> {
+        if self.has_lasting_reason(code) {
+            return Some(Reason::Lasting);
+        }
+        if !self.has_unfinished_work(code) {
+            return None;
+        }
+        // Only its own deploy repairs an unfinished stack outside of the run, so repeating this run does not help.
+        Some(if self.is_about_other_stack(code) { Reason::Lasting } else { Reason::Unfinished })
+    }
+
+    /// Returns a stack as it was before the run.
+    fn seen(&self, name: StackName) -> &'a Seen {
+        self.scene.before.stack(name)
+    }
+
+    fn any_stack(&self, predicate: impl Fn(StackName) -> bool) -> bool {
+        self.planned.keys().copied().any(predicate)
+    }
+
+    /// Whether an earlier run has left a stack of this run unfinished.
+    fn has_unsettled_stack(&self) -> bool {
+        self.any_stack(|name| !self.scene.checker.is_settled(name) || self.seen(name).has_journal)
+    }
+
+    /// Whether the new template of a stack has a resource at this path.
+    fn plans_path(&self, name: StackName, path: &str) -> bool {
+        let Some(stack) = self.planned.get(&name) else { return false };
+        stack.resources.iter().any(|(slot, resource)| resource.path(*slot) == path)
+    }
+
+    /// Whether an option or a rule of the installation refuses the loss of data.
+    fn guards_data(&self) -> bool {
+        let has_rule = match self.scene.checker.rule {
+            Some((Rule::NamedDataLoss, stack)) => self.planned.contains_key(&stack),
+            _ => false,
+        };
+        has_rule || Scene::refuses_loss(self.run)
+    }
+
+    /// Whether the run would lose data that is guarded.
+    fn loses_guarded_data(&self) -> bool {
+        // A resource whose move is not finished is guarded without any option, unless it can go back.
+        let may_be_moving = self.any_stack(|name| self.seen(name).is_moving || self.seen(name).has_journal);
+        let mut queues = self.going().filter(|id| self.scene.before.resources[id].type_name == QUEUE);
+        let is_guarded = self.guards_data();
+        // A queue may come into being only now, when the calls of a run that died are finished.
+        let has_recovered_queue = self.scene.changes.iter().any(|change| {
+            change.actor.recovers && change.operation == Operation::Create && change.type_name == QUEUE
+        });
+
+        queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
+            || is_guarded && has_recovered_queue
+            || is_guarded && self.gives_up_queue_of_other_stack() && self.creates_queue()
+            || is_guarded && self.has_retained_queue() && self.creates_queue()
+            || self.deletes_custom_resource_of_moved_queue()
+    }
+
+    /// Whether the app, the input or another stack justifies an error code.
+    fn has_lasting_reason(&self, code: &str) -> bool {
         let checker = self.scene.checker;
         let intent = &self.run.intent;
-        let seen = |name: &StackName| self.scene.before.stack(*name);
-        let any = |has: &dyn Fn(&StackName) -> bool| self.planned.keys().any(has);
-        let is_unsettled = any(&|name| !checker.is_settled(*name) || seen(name).has_journal);
-        let is_moving = self.scene.before.resources.values().any(|resource| {
-            let listed = STACKS
-                .iter()
-                .filter(|stack| checker.owns(**stack, resource.serial) && !checker.is_settled(**stack));
-            listed.count() > 1 && any(&|name| checker.owns(*name, resource.serial))
-        }) && any(&|name| seen(name).is_moving);
+        let is_unsettled = self.has_unsettled_stack();
         let refused = |why: Refusal| self.scene.changes.iter().any(|change| change.result == Err(why));
-        let rule = checker.rule.filter(|(_, stack)| self.planned.contains_key(stack)).map(|(rule, _)| rule);
-        let is_lasting = match code {
+
+        match code {
             "RefusedByRule" => self.breaks_rule(),
             "PlanNotFound" => intent.input.get("planId").is_some() && intent.approved.is_none(),
             "AlarmTriggered" => intent.has_alarm,
-            "CannotAdopt" if intent.adopted.values().any(|name| seen(name).expires) => true,
+            "CannotAdopt" if intent.adopted.values().any(|name| self.seen(*name).expires) => true,
             "CannotAdopt" | "DeployedByCloudFormation" | "ParameterNotFound"
                 if intent.is_rollback() && self.refuses_rollback(code) =>
             {
@@ -145,9 +202,9 @@ impl<'a> PlannedStacks<'a> {
             "InvalidTemplate" => {
                 let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());
                 let is_pruned = |name: &StackName| {
-                    intent.prunes && seen(name).app.as_ref().is_none_or(|own| Some(own) == app)
+                    intent.prunes && self.seen(*name).app.as_ref().is_none_or(|own| Some(own) == app)
                 };
-                intent.empty.iter().any(|name| seen(name).exists() && !is_pruned(name))
+                intent.empty.iter().any(|name| self.seen(*name).exists() && !is_pruned(name))
             }
             "ParameterNotFound" => self.lacks_switch(),
             "ExportNotFound" => {
@@ -169,44 +226,27 @@ impl<'a> PlannedStacks<'a> {
                     || self.wants_taken_proxy_export()
             }
             "TerminationProtected" => {
-                any(&|name| intent.removes(*name) && self.is_protected(*name))
+                self.any_stack(|name| intent.removes(name) && self.is_protected(name))
                     || intent.unfinished.iter().any(|name| self.is_protected(*name))
             }
-            "DeployedByCloudFormation" => any(&|name| seen(name).is_in_cloudformation),
-            "UnsupportedStateVersion" => any(&|name| seen(name).is_of_newer_tool),
+            "DeployedByCloudFormation" => self.any_stack(|name| self.seen(name).is_in_cloudformation),
+            "UnsupportedStateVersion" => self.any_stack(|name| self.seen(name).is_of_newer_tool),
             "StackNotFound" | "RevisionMismatch" => {
                 let is_switched_off = |name: &StackName| {
-                    seen(name).ids.contains_key(OPTIONAL) && self.condition_may_be(*name, false)
+                    self.seen(*name).ids.contains_key(OPTIONAL) && self.condition_may_be(*name, false)
                 };
                 intent.command == Command::Redeploy
-                    && any(&|name| !checker.can_follow(*name) || is_switched_off(name))
+                    && self.any_stack(|name| !checker.can_follow(name) || is_switched_off(&name))
             }
             // Finishing the calls of a run that died changes the records from which the plan was made.
             "PlanOutdated" => {
                 let is_bound = intent.approved.is_some()
                     || self.scene.verdicts.iter().any(|verdict| verdict.is_allowed)
                     || intent.options.require_approval != Approval::Never
-                    || Scene::refuses_loss(self.run)
-                    || rule == Some(Rule::NamedDataLoss);
+                    || self.guards_data();
                 intent.is_outdated.is_some_and(|is| is || is_unsettled) || is_bound && self.turns_switch()
             }
-            "DataLossRefused" => {
-                // A resource whose move is not finished is guarded without any option, unless it can go back.
-                let may_be_moving = any(&|name| seen(name).is_moving || seen(name).has_journal);
-                let mut queues = self.going().filter(|id| self.scene.before.resources[id].type_name == QUEUE);
-                let is_guarded = Scene::refuses_loss(self.run) || rule == Some(Rule::NamedDataLoss);
-                // A queue may come into being only now, when the calls of a run that died are finished.
-                let is_recovered = |change: &Change| {
-                    change.actor.recovers
-                        && change.operation == Operation::Create
-                        && change.type_name == QUEUE
-                };
-                queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
-                    || is_guarded && self.scene.changes.iter().any(is_recovered)
-                    || is_guarded && self.gives_up_queue_of_other_stack() && self.creates_queue()
-                    || is_guarded && self.has_retained_queue() && self.creates_queue()
-                    || self.deletes_custom_resource_of_moved_queue()
-            }
+            "DataLossRefused" => self.loses_guarded_data(),
             "ApprovalRequired" if intent.command == Command::Adopt => {
                 intent.options.require_approval == Approval::AnyChange
             }
@@ -225,7 +265,7 @@ impl<'a> PlannedStacks<'a> {
             }
             "CannotMove" => self.is_kept_by_move() || self.has_impossible_move(),
             "UnknownOutcome" => {
-                any(&|name| seen(name).has_journal)
+                self.any_stack(|name| self.seen(name).has_journal)
                     && runtime::now() - runtime::BEGINNING > millis(TOKEN_LIFE)
             }
             // A move may fill the place of a resource to take over.
@@ -233,69 +273,103 @@ impl<'a> PlannedStacks<'a> {
             // The resource to recreate may be gone after a run that died, or since the plan was saved.
             "InvalidInput" => intent
                 .recreate
-                .is_some_and(|(name, _)| seen(&name).has_journal || intent.is_outdated == Some(true)),
+                .is_some_and(|(name, _)| self.seen(name).has_journal || intent.is_outdated == Some(true)),
             // Macros run before a renamed stack takes over the values of its parameters.
             "MissingParameter" => {
-                let has_other_word = |name: &StackName| seen(name).parameter != DEFAULT_WORD;
+                let has_other_word = |name: &StackName| self.seen(*name).parameter != DEFAULT_WORD;
                 intent.parameter.is_none()
                     && self.planned.values().any(|stack| stack.has_macro)
                     && intent.former.iter().any(has_other_word)
             }
             "CannotRelease" => self.cannot_be_released(),
             _ => false,
-        };
-        let is_unfinished = match code {
-            "CannotMove" => is_moving || self.moves_unfinished_resource() || self.strands_resource(),
-            "CannotRelease" => is_unsettled,
-            "StackHasActiveImportsError" if intent.command == Command::Release => {
-                STACKS.iter().any(|name| seen(name).is_moving)
+        }
+    }
+
+    /// Whether work that an earlier run has left unfinished justifies an error code.
+    fn has_unfinished_work(&self, code: &str) -> bool {
+        match code {
+            "CannotMove" => {
+                self.has_unfinished_move() || self.moves_unfinished_resource() || self.strands_resource()
+            }
+            "CannotRelease" => self.has_unsettled_stack(),
+            "StackHasActiveImportsError" if self.run.intent.command == Command::Release => {
+                STACKS.iter().any(|name| self.seen(*name).is_moving)
             }
             // The old stack of a move may export the resource until its own clean-up, which comes after that of the new stack.
             "StackHasActiveImportsError" if self.drops_moving_resource() => true,
-            // A follower, or a stack that forgets, would lose what a failed deploy has left.
+            // A stack that is deployed again without its app would lose what a failed deploy has left.
             "InvalidInput"
             | "DataLossRefused"
             | "StateConflict"
             | "RevisionMismatch"
             | "StackHasActiveImportsError" => {
-                let repeats = |name: &&StackName| {
-                    intent.command != Command::Destroy
-                        && !intent.versions.contains_key(name)
-                        && !intent.former.contains(name)
-                };
-                self.planned.keys().filter(repeats).any(|name| {
-                    !checker.is_settled(*name)
-                        || seen(name).has_journal
-                        || code != "StackHasActiveImportsError" && !checker.is_plain(*name)
-                })
+                self.any_stack(|name| self.is_redeployed_unfinished(name, code))
             }
             "ProducerBeingDestroyedError" | "ExportNotFound" => self
                 .imports()
-                .any(|(_, name)| STACKS.iter().any(|other| seen(other).withdrawn.contains(name))),
+                .any(|(_, export)| STACKS.iter().any(|other| self.seen(*other).withdrawn.contains(export))),
             _ => false,
-        };
-        // A stack outside of the run that is unfinished is mended by its own deploy.
-        let is_of_others =
-            ["InvalidInput", "ProducerBeingDestroyedError", "RevisionMismatch", "StackHasActiveImportsError"]
-                .contains(&code);
-        let follows = |name: &StackName| {
-            intent.command == Command::Deploy
-                && !intent.stacks.contains(name)
-                && !intent.former.contains(name)
-        };
-        let is_of_others = is_of_others && !self.drops_moving_resource()
-            || code == "ExportNotFound" && any(&|name| follows(name) && !seen(name).withdrawn.is_empty())
-            || self.run.outcomes.iter().any(|(name, outcome)| {
-                follows(name) && outcome != "notStarted" && !COMPLETE.contains(&outcome.as_str())
-            });
-        match (is_lasting, is_unfinished) {
-            (false, false) => None,
-            (false, true) if !is_of_others => Some(Reason::Unfinished),
-            _ => Some(Reason::Lasting),
         }
     }
 
-    /// Lambda publishes no second version of a function, also if a failed deploy had to leave the first in AWS.
+    /// Whether a stack is deployed again from its stored template, although it does not match that template.
+    fn is_redeployed_unfinished(&self, name: StackName, code: &str) -> bool {
+        let checker = self.scene.checker;
+        let intent = &self.run.intent;
+        if intent.command == Command::Destroy
+            || intent.versions.contains_key(&name)
+            || intent.former.contains(&name)
+        {
+            return false;
+        }
+
+        !checker.is_settled(name)
+            || self.seen(name).has_journal
+            || code != "StackHasActiveImportsError" && !checker.is_plain(name)
+    }
+
+    /// Whether a stack of the run is in the middle of a move, and shares a resource with another unfinished stack.
+    fn has_unfinished_move(&self) -> bool {
+        let checker = self.scene.checker;
+        if !self.any_stack(|name| self.seen(name).is_moving) {
+            return false;
+        }
+
+        for resource in self.scene.before.resources.values() {
+            let unsettled_owners = STACKS
+                .iter()
+                .filter(|stack| checker.owns(**stack, resource.serial) && !checker.is_settled(**stack));
+            if unsettled_owners.count() > 1 && self.any_stack(|name| checker.owns(name, resource.serial)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Whether the unfinished work behind an error belongs to a stack that the user has not selected.
+    fn is_about_other_stack(&self, code: &str) -> bool {
+        let intent = &self.run.intent;
+        let follows = |name: StackName| {
+            intent.command == Command::Deploy
+                && !intent.stacks.contains(&name)
+                && !intent.former.contains(&name)
+        };
+
+        let blames_other_stack =
+            ["InvalidInput", "ProducerBeingDestroyedError", "RevisionMismatch", "StackHasActiveImportsError"]
+                .contains(&code);
+        let has_failed_follower = self.run.outcomes.iter().any(|(name, outcome)| {
+            follows(*name) && outcome != "notStarted" && !COMPLETE.contains(&outcome.as_str())
+        });
+
+        blames_other_stack && !self.drops_moving_resource()
+            || code == "ExportNotFound"
+                && self.any_stack(|name| follows(name) && !self.seen(name).withdrawn.is_empty())
+            || has_failed_follower
+    }
+
+    /// Lambda publishes no second version of an unchanged function, even if a failed deploy had to leave the first in AWS.
     fn repeats_leftover_version(&self) -> bool {
         let failure = self.run.failure.as_ref();
         let number =
@@ -304,9 +378,7 @@ impl<'a> PlannedStacks<'a> {
 
         let before = self.scene.before;
         let is_version = |id: &&String| id.contains(":function:") && id.ends_with(&format!(":{number}"));
-        let is_in_use =
-            |id: &String| STACKS.iter().any(|name| before.stack(*name).ids.values().any(|own| own == id));
-        before.resources.keys().filter(is_version).any(|id| !is_in_use(id))
+        before.resources.keys().filter(is_version).any(|id| !before.has_resource(id))
     }
 
     fn is_protected(&self, name: StackName) -> bool {
@@ -317,26 +389,26 @@ impl<'a> PlannedStacks<'a> {
             || (seen.version.is_none() || checker.known(name).is_of_tool) && seen.is_protected
     }
 
-    /// Whether a move that is not finished rules the run out: the app has both of its places, the resource is to go and its old
-    /// stack is not in the run, or it is to go back and its new stack is not in the run.
+    /// Whether an unfinished move rules the run out. That is so if the app has the resource at both its old and its new
+    /// address, if the resource is to move back and its new stack is not in the run, or if it is to be deleted and its
+    /// old stack is not in the run.
     fn is_kept_by_move(&self) -> bool {
-        let has = |name: &StackName, path: &str| {
-            self.planned.get(name).is_some_and(|stack| {
-                stack.resources.iter().any(|(slot, resource)| resource.path(*slot) == path)
-            })
-        };
-        let is_kept_outside = |target: StackName, id: &str| {
-            !self.planned.contains_key(&target)
-                && self.scene.before.stack(target).ids.values().any(|listed| listed == id)
-        };
-        STACKS.iter().any(|name| {
-            self.scene.before.stack(*name).departures.iter().any(|departure| {
-                has(name, &departure.from)
-                    && (has(&departure.to.0, &departure.to.1)
-                        || is_kept_outside(departure.to.0, &departure.id))
-                    || !self.planned.contains_key(name) && self.going().any(|id| id == departure.id)
-            })
-        })
+        for name in STACKS {
+            for departure in &self.seen(name).departures {
+                let (target, new_path) = &departure.to;
+                let is_kept_outside =
+                    !self.planned.contains_key(target) && self.seen(*target).has_resource(&departure.id);
+                if self.plans_path(name, &departure.from)
+                    && (self.plans_path(*target, new_path) || is_kept_outside)
+                {
+                    return true;
+                }
+                if !self.planned.contains_key(&name) && self.going().any(|id| id == departure.id) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Whether the clean-up has not deleted a resource whose move between two stacks of the run is not finished.
@@ -476,22 +548,23 @@ impl<'a> PlannedStacks<'a> {
 
     /// Whether a new handler or switch is to get a name that another one has.
     fn wants_taken_fixed_name(&self) -> bool {
-        self.planned.iter().any(|(name, stack)| {
-            stack.resources.iter().filter(|(_, resource)| resource.kind.has_fixed_name()).any(
-                |(slot, resource)| {
-                    let is_twin = |(other, with): (&Slot, &Resource)| {
-                        other != slot && (with.kind, with.mark) == (resource.kind, resource.mark)
-                    };
-                    self.staying(*name, *slot).is_none()
-                        && (self
-                            .scene
-                            .before
-                            .resources
-                            .contains_key(&resource.kind.fixed_name(resource.mark))
-                            || stack.resources.iter().any(is_twin))
-                },
-            )
-        })
+        for (name, stack) in &self.planned {
+            for (slot, resource) in &stack.resources {
+                if !resource.kind.has_fixed_name() || self.staying(*name, *slot).is_some() {
+                    continue;
+                }
+
+                let exists =
+                    self.scene.before.resources.contains_key(&resource.kind.fixed_name(resource.mark));
+                let has_twin = stack.resources.iter().any(|(other_slot, other)| {
+                    other_slot != slot && other.kind == resource.kind && other.mark == resource.mark
+                });
+                if exists || has_twin {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Whether the run has a queue at the place where its stack has published it.
@@ -522,175 +595,6 @@ impl<'a> PlannedStacks<'a> {
         })
     }
 
-    /// Returns the exports that the stacks of the run take away, and those whose values change.
-    fn touched_exports(&self) -> (BTreeSet<&'a str>, BTreeSet<&'a str>) {
-        let mut removed = BTreeSet::new();
-        let mut changed = BTreeSet::new();
-        for (name, stack) in &self.planned {
-            for (export, value) in &self.scene.before.stack(*name).exports {
-                let mut earlier: Vec<_> = self
-                    .scene
-                    .checker
-                    .traces(*name)
-                    .filter_map(|traced| traced.exports.get(export))
-                    .collect();
-                // No template has a retired export any more.
-                if self.scene.before.stack(*name).retired.contains(export) {
-                    earlier.extend(
-                        self.scene.checker.versions.iter().filter_map(|version| version.exports.get(export)),
-                    );
-                }
-                match stack.exports.get(export) {
-                    // An export that enters or leaves the nested stack changes stacks.
-                    Some(now) if earlier.iter().all(|export| export.is_nested == now.is_nested) => {
-                        let is_changed =
-                            self.value(*name, &now.value) != *value || self.gets_earlier_queue(*name, export);
-                        changed.extend(is_changed.then_some(export.as_str()));
-                    }
-                    _ => drop(removed.insert(export.as_str())),
-                }
-            }
-        }
-        (removed, changed)
-    }
-
-    /// Whether a stack keeps the run from changing or taking away something that it uses.
-    fn is_blocked(&self) -> bool {
-        let before = self.scene.before;
-        let checker = self.scene.checker;
-        let intent = &self.run.intent;
-        if intent.command == Command::Release {
-            let is_of_run = |export: &String| {
-                before.export(export).is_some_and(|(from, _)| intent.stacks.contains(&from))
-            };
-            return STACKS.iter().any(|name| {
-                !intent.stacks.contains(name) && checker.known(*name).imports.keys().any(is_of_run)
-            });
-        }
-        let (removed, changed) = self.touched_exports();
-        let stays_for_importers = |export: &&str| {
-            let is_retired = STACKS.iter().any(|name| before.stack(*name).retired.contains(*export));
-            // A stack that goes cannot keep anything, and neither can one whose export another takes.
-            let can_stay = before.export(export).is_some_and(|(from, _)| {
-                self.planned.get(&from).is_some_and(|source| !source.resources.is_empty())
-            }) && self.exporter(export).is_none();
-            // After a destroy that has failed, nobody knows whether what the export names still exists.
-            let is_withdrawn = STACKS.iter().any(|name| before.stack(*name).withdrawn.contains(*export));
-            (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire)
-                && can_stay
-                && !is_withdrawn
-        };
-        let (retired, removed): (BTreeSet<&str>, BTreeSet<&str>) =
-            removed.into_iter().partition(stays_for_importers);
-        if self.forgets_what_is_held() || !retired.is_empty() && !intent.kept.is_empty() {
-            return true;
-        }
-        // A resource that a retired export names stays, unless it is replaced or moves.
-        let is_spared = |id: &String| {
-            let has_slot = |(name, stack): (&StackName, &Stack)| {
-                stack
-                    .resources
-                    .iter()
-                    .any(|(slot, resource)| before.stack(*name).ids.get(&resource.path(*slot)) == Some(id))
-            };
-            let is_named = |export: &&str| {
-                let imports = |name: &StackName| match self.planned.get(name) {
-                    Some(stack) => stack.imports().contains(export),
-                    // An earlier import stays only with resources, and not with a retired export that has passed it on.
-                    None if !before.stack(*name).retired.is_empty() => {
-                        checker.published(*name).is_some_and(|stack| stack.imports().contains(export))
-                    }
-                    None => checker.known(*name).imports.contains_key(*export),
-                };
-                let names = |name: &StackName| {
-                    checker.owns(*name, before.resources[id].serial)
-                        && checker.known(*name).origins.get(*export).is_some_and(|ids| ids.contains(id))
-                };
-                STACKS.iter().any(names)
-                    && (STACKS.iter().any(imports) || !before.cloudformation.importers(export).is_empty())
-            };
-            // Without its template, only the text of an export says which resources of the tool's stack it comes from.
-            let is_traced = !STACKS.iter().any(|name| {
-                checker.known(*name).is_of_tool && checker.owns(*name, before.resources[id].serial)
-            }) || before.resources[id].type_name != PARAMETER;
-            let moves = intent.moves
-                || STACKS
-                    .iter()
-                    .any(|name| before.stack(*name).departures.iter().any(|departure| departure.id == *id));
-            retired.iter().any(is_named) && is_traced && !self.planned.iter().any(has_slot) && !moves
-        };
-        let going: BTreeSet<String> = self.going().filter(|id| !is_spared(id)).collect();
-        let in_cloudformation = before.cloudformation.by_name.iter().any(|(name, stack)| {
-            let is_outside =
-                name.parse().ok().is_none_or(|name: StackName| !self.planned.contains_key(&name));
-            let loses = |(export, value): (&String, &String)| {
-                let Some((from, _)) =
-                    before.export(export).filter(|(from, _)| self.planned.contains_key(from))
-                else {
-                    return false;
-                };
-                let origins = checker.known(from).origins.get(export).into_iter().flatten().cloned();
-                removed.contains(export.as_str())
-                    || changed.contains(export.as_str())
-                    || self.planned[&from].proxy_exports == Some(false)
-                    || origins.chain(named_by(value)).any(|id| going.contains(&id))
-            };
-            (is_outside || intent.command != Command::Destroy) && stack.imports.iter().any(loses)
-        });
-        let blocks = |name: &StackName| {
-            let known = checker.known(*name);
-            let seen = before.stack(*name);
-            let planned = self.planned.get(name);
-            if planned.is_some_and(|stack| {
-                stack
-                    .imports()
-                    .iter()
-                    .any(|import| removed.contains(import) && self.exporter(import).is_none())
-            }) {
-                return true;
-            }
-            // What a stack of the run keeps for a retired export may be built on its earlier imports.
-            let keeps = planned.is_some_and(|stack| !stack.resources.is_empty())
-                && seen.exports.keys().any(|export| retired.contains(export.as_str()));
-            let refuses = intent.options.on_export_change == OnExportChange::Refuse;
-            let is_held = |id: &String| {
-                !checker.readers.contains(&before.resources[id].serial)
-                    || keeps && self.going().any(|going| going == *id)
-            };
-            let own = checker
-                .owned_by(*name)
-                .filter(is_held)
-                .filter_map(|id| named_by(before.resources[&id].value()));
-            let is_foreign =
-                |id: &String| going.contains(id) && !checker.owns(*name, before.resources[id].serial);
-            // A value that stays the same may come from other resources by now, and an export may name a resource that has moved away.
-            let current = known.imports.iter().filter_map(|(export, values)| {
-                let (from, _) = before.export(export).filter(|(_, value)| values.contains(*value))?;
-                checker.known(from).origins.get(export)
-            });
-            let is_lost = |id: &String| going.contains(id) && !seen.ids.values().any(|listed| listed == id);
-            let names_lost = current.chain(known.origins.values()).flatten().any(is_lost);
-            // A record of an earlier version of cdkd does not say what an old value names, so it may name anything.
-            let is_old = |(export, values): (&String, &BTreeSet<String>)| {
-                values.iter().any(|value| before.export(export).is_none_or(|export| export.1 != value))
-            };
-            let may_hold =
-                checker.has_earlier_records && !going.is_empty() && known.imports.iter().any(is_old);
-            (planned.is_none() || keeps)
-                && (known.imports.keys().any(|import| {
-                    removed.contains(import.as_str()) || refuses && changed.contains(import.as_str())
-                }) || names_lost
-                    || may_hold
-                    || known.holds.iter().cloned().chain(own).any(|id| is_foreign(&id)))
-        };
-        // Stacks of the run that go on importing a retired export hold its resources too.
-        let holds_retired = self.imports().any(|(_, import)| {
-            let origins = STACKS.iter().filter_map(|name| checker.known(*name).origins.get(import)).flatten();
-            self.exporter(import).is_none() && origins.into_iter().any(|id| going.contains(id))
-        });
-        in_cloudformation || holds_retired || STACKS.iter().any(blocks)
-    }
-
     /// A stack that forgets a resource gives up the exports that name it.
     fn forgets_what_is_held(&self) -> bool {
         let intent = &self.run.intent;
@@ -698,6 +602,7 @@ impl<'a> PlannedStacks<'a> {
         intent.command == Command::Redeploy && held.any(|id| intent.kept.contains(id))
     }
 
+    /// Whether a stack of the run imports an export that will not be available to it.
     fn lacks_import(&self) -> bool {
         let before = self.scene.before;
         let intent = &self.run.intent;
@@ -743,29 +648,32 @@ impl<'a> PlannedStacks<'a> {
         })
     }
 
+    /// Whether a stack of the run is to get an export name that another stack keeps.
     fn has_taken_name(&self) -> bool {
-        let before = self.scene.before;
-        let checker = self.scene.checker;
-        self.planned
-            .iter()
-            .flat_map(|(name, stack)| stack.exports.keys().map(move |export| (name, export)))
-            .any(|(name, export)| {
-                STACKS.iter().filter(|other| *other != name).any(|other| {
-                    let has_it = before.stack(*other).exports.contains_key(export)
-                        || checker.traces(*other).any(|traced| traced.exports.contains_key(export));
-                    let follows = self.follows_instead_of_leaving(*other);
-                    let planned = if follows { None } else { self.planned.get(other) };
-                    has_it
-                        && planned.is_none_or(|stack| {
-                            stack.exports.contains_key(export)
-                                || before.stack(*other).retired.contains(export)
-                        })
-                })
-            })
+        for (name, stack) in &self.planned {
+            for export in stack.exports.keys() {
+                if STACKS.iter().any(|other| other != name && self.keeps_export(*other, export)) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
-    /// Whether a stack without resources in the app follows as it was deployed, because it is not selected or not the app's own, or
-    /// because it is not pruned and no new stack has one of its logical ids (`docs/guides/previews.md`).
+    /// Whether a stack may have an export now, and does not give it up in this run.
+    fn keeps_export(&self, name: StackName, export: &str) -> bool {
+        let seen = self.seen(name);
+        let has_export = seen.exports.contains_key(export)
+            || self.scene.checker.traces(name).any(|traced| traced.exports.contains_key(export));
+
+        let planned = if self.follows_instead_of_leaving(name) { None } else { self.planned.get(&name) };
+        has_export
+            && planned.is_none_or(|stack| stack.exports.contains_key(export) || seen.retired.contains(export))
+    }
+
+    /// Whether a stack that has left the app, or is empty in it, is redeployed as it was instead of being removed
+    /// (`docs/guides/previews.md`). That happens if it is not selected, if it belongs to another app, or if it is
+    /// neither pruned nor renamed to a new stack.
     fn follows_instead_of_leaving(&self, stack: StackName) -> bool {
         let intent = &self.run.intent;
         let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());
@@ -784,20 +692,26 @@ impl<'a> PlannedStacks<'a> {
 
     /// Whether a new queue is to get a name that another one has.
     fn wants_taken_queue(&self) -> bool {
-        let mut names = BTreeSet::new();
-        let queues = self.planned.iter().flat_map(|(name, stack)| {
-            stack.resources.iter().map(move |(slot, resource)| (*name, *slot, resource))
-        });
-        queues.filter(|(.., resource)| resource.name != Source::Nothing).any(|(name, slot, queue)| {
-            let wanted = queue.queue_name(&self.value(name, &queue.name));
-            let exists = self
-                .scene
-                .before
-                .resources
-                .values()
-                .any(|resource| resource.properties["QueueName"] == wanted);
-            self.staying(name, slot).is_none() && exists || !names.insert(wanted)
-        })
+        let mut wanted_names = BTreeSet::new();
+        for (name, stack) in &self.planned {
+            for (slot, queue) in &stack.resources {
+                if queue.name == Source::Nothing {
+                    continue;
+                }
+
+                let wanted = queue.queue_name(&self.value(*name, &queue.name));
+                let exists = self
+                    .scene
+                    .before
+                    .resources
+                    .values()
+                    .any(|resource| resource.properties["QueueName"] == wanted);
+                if self.staying(*name, *slot).is_none() && exists || !wanted_names.insert(wanted) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     fn cannot_be_adopted(&self) -> bool {

@@ -1,11 +1,15 @@
-//! Confirms that a move which a run asks for is not possible. `docs/guides/moves.md` has the details.
+//! Confirms that a `CannotMove` error is justified (`docs/guides/moves.md`).
+//!
+//! A move keeps a physical resource when it gets another logical id or stack. The user lists moves in a mapping file,
+//! or asks for `auto`. This module finds the candidates by itself, and checks whether one of them is ambiguous, would
+//! be replaced, or was left unfinished by an earlier run.
 
 use super::PlannedStacks;
 use crate::app::{Kind, Resource, Slot, StackName};
 use crate::aws::cloud::{CUSTOM, named_by};
 use crate::aws::region_of;
 
-/// A resource of a template, with its place.
+/// A resource of a template, with its stack and its slot, from which its logical id is made.
 #[derive(Clone, Copy)]
 struct Placed<'a> {
     stack: StackName,
@@ -19,7 +23,7 @@ impl Placed<'_> {
     }
 }
 
-/// A resource that leaves its place, and a new place for one with the same mark.
+/// A possible move: a resource that leaves its logical id, and a matching resource with a new logical id.
 struct Candidate<'a> {
     from: Placed<'a>,
     to: Placed<'a>,
@@ -76,16 +80,11 @@ impl PlannedStacks<'_> {
     /// Whether a resource has left its stack and has arrived nowhere, while the run has neither its old place nor its new one.
     pub(super) fn strands_resource(&self) -> bool {
         let before = self.scene.before;
-        let has = |name: &StackName, path: &str| {
-            self.planned.get(name).is_some_and(|stack| {
-                stack.resources.iter().any(|(slot, resource)| resource.path(*slot) == path)
-            })
-        };
         self.planned.keys().any(|name| {
             before.stack(*name).departures.iter().any(|departure| {
                 let (target, path) = &departure.to;
-                let has_arrived = before.stack(*target).ids.values().any(|id| *id == departure.id);
-                !has_arrived && !has(name, &departure.from) && !has(target, path)
+                let has_arrived = before.stack(*target).has_resource(&departure.id);
+                !has_arrived && !self.plans_path(*name, &departure.from) && !self.plans_path(*target, path)
             })
         })
     }
@@ -118,7 +117,7 @@ impl PlannedStacks<'_> {
         candidates
     }
 
-    /// A rollback lists the moves that lead back by itself.
+    /// Whether the mapping file lists a move. A rollback needs no file, because it reverses earlier moves by itself.
     fn is_listed(&self, candidate: &Candidate<'_>) -> bool {
         let from = format!("{}.{}", candidate.from.stack, candidate.from.path());
         self.run.intent.is_rollback() || self.run.intent.listed.contains(&from)

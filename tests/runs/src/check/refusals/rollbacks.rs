@@ -1,4 +1,7 @@
-//! Confirms that the past of the stacks rules a rollback out.
+//! Confirms that cdkd was right to refuse a rollback, from the runs that the stacks have had (`past.rs`).
+//!
+//! For example, there may be no earlier deploy, its revision may be gone, or it may be unclear which deploy the user
+//! means. A [`Reach`] is the range of earlier runs to which the rollback could return.
 
 use super::PlannedStacks;
 use crate::app::{Kind, Source, StackName};
@@ -6,7 +9,7 @@ use crate::aws::cloud::Resource;
 use crate::check::past::{Completion, PastRun, Purpose, Reach};
 
 impl PlannedStacks<'_> {
-    /// Whether an export names a queue in whose place a rollback puts that of the earlier deploy, which still exists.
+    /// Whether a rollback changes an export because it brings back the queue of an earlier deploy, which still exists.
     pub(super) fn gets_earlier_queue(&self, stack: StackName, export: &str) -> bool {
         let checker = self.scene.checker;
         let before = self.scene.before;
@@ -56,7 +59,8 @@ impl PlannedStacks<'_> {
         }
     }
 
-    /// Whether a resource has moved between two stacks, of which only one may go back. Both do if one complete deploy is rolled back.
+    /// Whether a resource has moved between two stacks, and the rollback may include only one of them. It includes both
+    /// if it reverses a single complete deploy.
     fn may_split_move(&self, reach: &Reach<'_>) -> bool {
         let mut since = reach.past.runs.iter().skip(reach.targets.start);
         let later: Vec<&PastRun> = reach.later_runs().collect();
@@ -67,7 +71,8 @@ impl PlannedStacks<'_> {
         !is_simple && since.any(|run| run.has_move)
     }
 
-    /// Whether the user has to name a run, because others have deployed the stacks too, or the user several apps.
+    /// Whether the user has to name a run, because others have deployed the stacks too, or because the user has
+    /// deployed several apps.
     fn may_be_ambiguous(&self, reach: &Reach<'_>) -> bool {
         let intent = &self.run.intent;
         if intent.input["rollbackTo"] != "previous" {
@@ -113,7 +118,7 @@ impl PlannedStacks<'_> {
     }
 }
 
-/// Whether none of the stacks of the deploy to roll back may have existed before.
+/// Whether the deploy to roll back may have been the first one of all its stacks.
 fn is_first_deploy(reach: &Reach<'_>) -> bool {
     let is_new = |deploy: &&PastRun| {
         reach.pictures().any(|picture| deploy.members.iter().all(|stack| !picture.contains_key(stack)))

@@ -1,4 +1,8 @@
-//! Confirms that a rule of the installation forbids a run. A stack that does not change is not concerned.
+//! Confirms that a `RefusedByRule` error is justified.
+//!
+//! An installation can put a stack under a *rule*, such as "deploy only saved plans" or "a review function has to
+//! agree". A rule applies only if the run changes that stack, so most of this module predicts whether the run would
+//! change anything there.
 
 use super::PlannedStacks;
 use crate::app::{Kind, OPTIONAL, Source, StackName};
@@ -76,7 +80,8 @@ impl PlannedStacks<'_> {
             || stack.imports().iter().any(|import| self.has_other_origin(name, import))
     }
 
-    /// Whether a consumer has to note that an export comes from another place, although it may have the same value.
+    /// Whether an export will come from another stack or resource. The consumer then has to update its record, even if
+    /// the value stays the same.
     fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
         let Some(exporter) = self.exporter(export) else {
             return self.scene.has_other_origin(consumer, export);

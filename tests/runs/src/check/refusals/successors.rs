@@ -1,11 +1,15 @@
-//! Confirms that an app may get an empty queue in the place of one that another stack keeps, or that it has retained.
+//! Confirms one kind of `DataLossRefused`: nothing is deleted, but the app would get a new, empty queue instead of the
+//! one with its data.
+//!
+//! The old queue then stays in a stack outside of the run, or was retained by an earlier deploy. In the simulation,
+//! queues stand for all resources with data.
 
 use super::PlannedStacks;
 use crate::app::{Kind, STACKS};
 use crate::aws::cloud::{QUEUE, named_by};
 
 impl PlannedStacks<'_> {
-    /// Whether a resource of the run has used a queue of a stack outside of it, and none is going to.
+    /// Whether the run's stacks use a queue of a stack outside of the run, and will no longer use it afterwards.
     pub(super) fn gives_up_queue_of_other_stack(&self) -> bool {
         let before = self.scene.before;
 

@@ -1,4 +1,8 @@
-//! Checks that no thing goes which the plan did not name or another stack imports, and notes those that a result leaves in AWS.
+//! Checks that a run deletes a *thing* (see the parent module) only if its plan showed the delete, and only if no other
+//! stack imports it.
+//!
+//! It also notes which things the result of a run reports as left in AWS. A later check accepts only those as
+//! leftovers.
 
 use cdkd_core::run::documents::done::{DoneStep, Work};
 use cdkd_core::stack_plan::{Operation, Step};
@@ -9,7 +13,8 @@ use super::{Report, is_setting};
 use crate::aws::types::{KEYED, POLICY, ROLE, ROLE_POLICY, TABLE, TOPIC_PART, TOPIC_POLICY, identifier_in};
 use crate::check::{Checked, Invariant, ensure};
 
-/// Whether a type and a physical id in a plan or a result stand for an entry, or for the resource of which it is a part.
+/// Whether a type and a physical id from a plan or a result refer to the ledger's `entry`, or to the resource that
+/// contains it.
 pub fn names(type_name: &str, physical_id: Option<&str>, id: &str, entry: &Entry) -> bool {
     let Some(physical_id) = physical_id else { return false };
     let identifier = identifier_in(id);
@@ -65,6 +70,7 @@ fn shows_delete(report: &Report, step: &Step, Deleted { id, entry, .. }: &Delete
 }
 
 impl Ledger {
+    /// Marks the entries of which the result says that they stay in AWS.
     pub(super) fn note_named(&mut self, report: &Report) {
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.owner == Some(report.stack)) {
             let is_told = report.steps.iter().any(|step| leaves(step, id, entry));
@@ -101,7 +107,7 @@ impl Ledger {
     /// Every export here names a resource, so it has another value only if that was replaced (requirement E24).
     /// The importer loses nothing if the old resource is retained.
     pub(super) fn check_imports(&self, report: &Report) -> Checked {
-        // One that is there after an undisturbed run which has not come to its end may only be waiting for its delete.
+        // After a run that failed without a fault, the old resource may exist only because its delete is still pending.
         let may_be_retained = report.outcome == "deployed" || report.has_met_fault();
 
         for (name, value) in &report.imported {

@@ -1,4 +1,7 @@
-//! A run without faults succeeds, also after one that has failed, unless CloudFormation would refuse it too.
+//! Checks that a *thing* (see the parent module) fails only for a good reason.
+//!
+//! A run without injected faults has to succeed, even after a failed run, unless CloudFormation would refuse the
+//! template too. A typical good reason is a name that another resource already has.
 
 use serde_json::{Value, json};
 
@@ -11,7 +14,8 @@ use crate::aws::types::{GROUP, INVALID, ROLE, identifier_in, schema_of, unique_n
 use crate::check::{Invariant, Violation, ensure};
 
 impl Ledger {
-    /// Returns whether the things of a stack explain its error. They have to if it names one of them, unless there was a fault.
+    /// Returns whether the things of a stack explain its error. Fails if the error names a thing, and neither the
+    /// things nor a fault explain it.
     pub(super) fn check_failure(&self, report: &Report) -> Result<bool, Violation> {
         let Some((error, logical_id)) = report.first_error() else { return Ok(false) };
         let is_explained = self.explains_failure(report);
@@ -98,7 +102,8 @@ impl Ledger {
         others.any(|(other, resource)| names(other, resource).iter().any(|name| own.contains(name)))
     }
 
-    /// Whether a name in the template of a resource is that of a physical resource which it cannot have.
+    /// Whether a resource of the template asks for a name that belongs to a physical resource which it cannot take
+    /// over.
     fn collides(&self, report: &Report, logical_id: &str) -> bool {
         let resource = &report.template["Resources"][logical_id];
 

@@ -1,4 +1,8 @@
-//! Follows the changes of the cloud to know whose each thing is.
+//! Tracks which stack owns each physical resource of a *thing* (see the parent module).
+//!
+//! The [`Ledger`] replays the creates, updates and deletes of the simulated AWS, and does not read cdkd's records. The
+//! stack that creates a resource owns it. A change by any other stack is a *trespass*, which fails the check of
+//! ownership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -38,11 +42,11 @@ pub struct Deleted {
 #[derive(Default)]
 pub struct Ledger {
     pub(super) entries: Entries,
-    /// The entries when the last run came to its own requests, after those of earlier runs were finished.
+    /// The entries before the last run's own requests, and after it had finished those of earlier runs.
     pub(super) before: Entries,
     /// What the last run has deleted.
     pub(super) deleted: Vec<Deleted>,
-    /// The things of nobody that become those of a stack if it changes or uses them.
+    /// Unowned things that a stack may take over. It becomes the owner when it changes or uses one.
     pub(super) offered: BTreeSet<(StackName, String)>,
     /// What stacks have done to the things of others.
     pub(super) trespasses: Vec<String>,
@@ -73,7 +77,7 @@ impl Ledger {
         entry.owner.or(entry.former_owner)
     }
 
-    /// Returns the id of the thing that has the name of one with these properties.
+    /// Returns the id of the existing thing that has the name which these properties ask for.
     pub(super) fn namesake(&self, type_name: &str, properties: &Value) -> Option<String> {
         let name = unique_name(type_name, properties)?;
 
@@ -91,13 +95,14 @@ impl Ledger {
         }
     }
 
-    /// Notes that a run has finished the calls of earlier ones, and comes to these templates.
+    /// Starts a run that deploys these templates. It has already finished the open calls of earlier runs.
     pub(super) fn begin_run(&mut self, templates: impl Iterator<Item = (StackName, Rc<Value>)>) {
         self.templates.extend(templates);
         self.before = self.entries.clone();
         self.deleted.clear();
     }
 
+    /// Applies the changes of the simulated AWS to the entries.
     pub(super) fn follow(&mut self, changes: &[Change]) {
         for change in changes.iter().filter(|change| change.result.is_ok() && is_about_thing(change)) {
             let stack = change.actor.stack.parse().ok();

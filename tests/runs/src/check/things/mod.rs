@@ -1,5 +1,9 @@
-//! Checks the invariants for [things](crate::app::things). No logical id tells which physical resources a thing has, so these checks
-//! compare the [`Ledger`] with the template, the plan, the result and the outputs, as users can.
+//! Checks the invariants for [things](crate::app::things): simulated resources such as roles, policies and tables,
+//! whose names can collide and which can consist of several physical resources.
+//!
+//! A logical id does not tell which physical resources a thing has. So the [`Ledger`] tracks them from the changes in
+//! the simulated AWS, and the checks compare it with what a user can see: the template, the plan, the result and the
+//! outputs.
 //!
 //! A thing may be several physical resources, such as a policy on two roles, and its name may be that of somebody else's resource. Some
 //! handlers also write and delete an entry under a name in their properties, as `AwsCustomResource` does. A refused delete may remove
@@ -135,9 +139,12 @@ impl Ledger {
 
         match outcome {
             "rolledBack" | "refused" => {}
-            _ if keeps_leftovers => drop(self.torn.insert(report.stack)),
-            "deployed" | "destroyed" => drop(self.torn.remove(&report.stack)),
-            _ => drop(self.torn.insert(report.stack)),
+            "deployed" | "destroyed" if !keeps_leftovers => {
+                self.torn.remove(&report.stack);
+            }
+            _ => {
+                self.torn.insert(report.stack);
+            }
         }
         self.outcomes.push(report.outcome.clone());
         Ok(())

@@ -1,4 +1,7 @@
-//! Decides which things of nobody may become those of a stack.
+//! Decides which unowned *things* (see the parent module) a stack may take over in a run.
+//!
+//! The ledger calls such a permission an *offer*. A stack gets one if the user imports the resource, or if its template
+//! asks again for a resource that it has retained. Without an offer, a change of an unowned thing is a violation.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +16,7 @@ use crate::aws::types::{GROUP, KEY_ALIAS, ROLE, ROLE_POLICY, TABLE, id_of, ident
 use crate::run::Run;
 
 impl Ledger {
-    /// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
+    /// Returns the things that a user could import, by logical id: those that have no owner and match the template.
     pub fn adoptable(&self, template: &Value) -> BTreeMap<String, String> {
         let mut adoptable = BTreeMap::new();
         for (logical_id, resource) in resources(template) {
@@ -47,7 +50,8 @@ impl Ledger {
         self.offered.extend(offered.into_iter().map(|id| (report.stack, id)));
     }
 
-    /// Returns each retained thing that is just what an unanswered create would have made, because nothing tells the two apart.
+    /// Returns the retained things that equal what the template would create. After a create whose response was lost,
+    /// cdkd cannot tell them from its own new resource.
     fn twins(&self, report: &Report) -> Vec<String> {
         let mut twins = Vec::new();
         for (logical_id, resource) in resources(&report.template) {
@@ -93,7 +97,7 @@ impl Ledger {
         returning
     }
 
-    /// Gives the stack what its plan adopts. That stays in AWS if the run does not get that far.
+    /// Makes the stack the owner of what its plan imports. These things may stay in AWS if the run fails earlier.
     pub(super) fn settle_offers(&mut self, run: &Run, report: &Report) {
         for step in report.plan.steps().filter(|step| step.operation == Operation::Adopt) {
             let id = id_of(&step.type_name, step.identifier.as_deref().unwrap_or_default());

@@ -1,4 +1,7 @@
-//! A delete that a handler has refused is not repeated behind the user's back.
+//! Checks that cdkd does not silently repeat a delete that the handler of a custom resource has refused.
+//!
+//! Some handlers delete an entry by its name. If a newer resource has written that name since, the repeated delete
+//! removes the new entry. That is allowed only in a destroy, or if the user names the resource in `allowDataLoss`.
 
 use super::Report;
 use crate::aws::Account;
@@ -25,6 +28,7 @@ pub(super) fn check(account: &Account, run: &Run, report: &Report) -> Checked {
         )?;
     }
 
+    // Forget the refusals after which another delete is legitimate.
     entries.refused.retain(|physical_id, refused| {
         // A run that dies may never learn of a refusal, and a destroy gives up each resource anew.
         let is_of_this_run = refused.actor.execution.as_ref() == Some(&run.execution);

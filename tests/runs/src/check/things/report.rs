@@ -1,4 +1,5 @@
-//! Collects what the user of a run gets to see of one stack.
+//! Collects what a user can see of one stack after a run: its template, plan, result and outputs. The checks of
+//! *things* (see the parent module) compare this [`Report`] with what really happened in the simulated AWS.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -33,13 +34,14 @@ pub struct Report {
     pub error: Option<Value>,
     /// Whether the stack is to be rolled back if it fails.
     pub is_rolled_back: bool,
-    /// Whether the result warns of deletes that stay pending. From its second failure on, a delete causes nothing else.
+    /// Whether the result warns of deletes that stay pending. From its second failure on, a delete causes only this
+    /// warning.
     pub has_leftovers: bool,
     pub faults: Vec<Incident>,
 }
 
 impl Report {
-    /// Whether AWS has refused or failed a request by chance. A fault that goes away is no reason to fail.
+    /// Whether the simulation has injected a lasting fault. A fault that goes away on retry is no reason to fail.
     pub fn has_met_fault(&self) -> bool {
         self.faults.iter().any(Incident::is_lasting)
     }

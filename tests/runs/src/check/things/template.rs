@@ -1,4 +1,8 @@
-//! Tells which physical resources a template asks for, and checks that a successful run has left just those.
+//! Works out which physical resources the *things* of a template (see the parent module) stand for. A policy on two
+//! roles, for example, is two physical resources.
+//!
+//! After a successful run, a stack has to own exactly these resources, with the properties of the template. Any other
+//! resource that it had must be deleted, or reported as left in AWS.
 
 use std::collections::BTreeSet;
 
@@ -99,7 +103,8 @@ fn success(what: &str) -> (Invariant, &str) {
     (Invariant::SuccessMeansTheTemplate, what)
 }
 
-/// A handler cannot be asked what a failed update has left, nor AWS for a write-only property. The result warns of that.
+/// Whether a thing may differ from its template after a failed update that could not be undone. cdkd can read neither a
+/// custom resource nor a write-only property, and the result warns of that.
 fn may_differ(report: &Report, logical_id: &str, type_name: &str) -> bool {
     let own_steps = report.steps.iter().filter(|step| step.logical_id == logical_id);
     let is_warned = own_steps
@@ -138,13 +143,13 @@ impl Ledger {
             }
         }
 
-        // Of several things that write one resource, any may be the last.
+        // If several things write the same resource, it may match any one of them.
         for id in &needed {
             ensure(matched.contains(id), success("a thing has other properties than its template"), || {
                 format!("{id} has {}", self.entries[id].properties)
             })?;
         }
-        self.let_go(report, &needed)
+        self.release_unneeded(report, &needed)
     }
 
     /// Returns the id of the resource that a stack has for one that its template wants.
@@ -169,8 +174,9 @@ impl Ledger {
         (self.entries[&id].owner == Some(report.stack)).then_some(id)
     }
 
-    /// Takes from a stack what it no longer needs. A result has to have named each. With leftovers, they stay its own.
-    fn let_go(&mut self, report: &Report, needed: &BTreeSet<String>) -> Checked {
+    /// Ends the stack's ownership of the things that it no longer needs. A result must have reported each of them as
+    /// left in AWS. While deletes are pending, the stack keeps them.
+    fn release_unneeded(&mut self, report: &Report, needed: &BTreeSet<String>) -> Checked {
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.owner == Some(report.stack)) {
             if needed.contains(id) {
                 entry.is_named = false;

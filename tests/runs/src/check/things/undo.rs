@@ -1,4 +1,7 @@
-//! After a failed deploy, each old thing is as before unless AWS cannot roll back its change. That also holds if the run does not say so.
+//! Checks the *things* (see the parent module) after a failed deploy. Each old thing has to be as before, unless AWS
+//! could not roll back its change. That is checked even if the run itself reports an incomplete rollback.
+//!
+//! A stack is *torn* if an earlier run has left it between two templates. Less is required of such a stack.
 
 use serde_json::Value;
 
@@ -10,7 +13,8 @@ use crate::aws::faults::Incident;
 use crate::aws::types::{FILTER, schema_of};
 use crate::check::{Checked, Invariant, ensure};
 
-/// What has made room for its replacement cannot return while that stays, and has another id if AWS generates it.
+/// Whether a thing may have been deleted to make room for its replacement. It cannot return while the replacement
+/// exists, and it returns with another id if AWS generates the id.
 fn may_make_room(entry: &Entry) -> bool {
     entry.type_name == FILTER || is_setting(&entry.type_name)
 }
