@@ -137,7 +137,8 @@ impl<'a> LostRecords<'a> {
         Ok(try_concurrently(AT_ONCE, lost).await?.concat())
     }
 
-    /// Writes a record in the place of a lost one, as its latest version. The caller holds the lock.
+    /// Writes a restored record as the latest version of a lost one. If the restored state is "deleted", that version
+    /// is then deleted again. The caller holds the lock.
     pub async fn replace(self, lost: &LostRecord, restored_record: &RestoredRecord) -> Result<()> {
         let store = &self.state.aws.store;
         let bucket = &self.state.settings.state_bucket;
@@ -229,7 +230,7 @@ impl<'a> LostRecords<'a> {
         Ok(stacks)
     }
 
-    /// Reads the current version of a record, and the latest ones before it.
+    /// Reads the current S3 version of a record, and the latest ones before it.
     async fn versions(self, key: &RecordKey) -> Result<Versions> {
         let settings = &self.state.settings;
         let store = &self.state.aws.store;
@@ -251,6 +252,7 @@ impl<'a> LostRecords<'a> {
         let wanted = current.into_iter().chain(earlier.clone().take(VERSIONS_READ));
         let mut versions = try_concurrently(UNLIMITED, wanted.map(read)).await?.into_iter();
 
+        // The current version was read first. If it is gone, somebody has changed the record since the listing.
         let current_version = if current.is_some() { versions.next() } else { None };
         if current_version.as_ref().is_some_and(Option::is_none) {
             let message = format!("the state of {key} was replaced while it was being read");

@@ -144,13 +144,19 @@ impl<'a> Revisions<'a> {
 
         let dropped: Vec<String> =
             dropped.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
-        let is_needed = |object_key: &String| match history::owner(object_key, self.prefix) {
-            Some(_) => !dropped.contains(object_key),
-            None => kept.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before)),
+        let history_needs = |object_key: &String| {
+            let is_part_of_history = history::owner(object_key, self.prefix).is_some();
+            if is_part_of_history {
+                !dropped.contains(object_key)
+            } else {
+                kept.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before))
+            }
         };
+
+        // Old S3 versions are always obsolete.
         listed.retain(|object| {
             !object.current
-                || !is_needed(&object.key) && revision::is_obsolete(records, self.prefix, &object.key)
+                || !history_needs(&object.key) && revision::is_obsolete(records, self.prefix, &object.key)
         });
         Ok(listed)
     }

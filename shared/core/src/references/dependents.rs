@@ -47,7 +47,7 @@ pub enum How {
     Imports,
     /// It has imported a value that the export has had before.
     ImportedEarlier,
-    /// It has imported an earlier value, and no record says what that names.
+    /// It has imported an earlier value, and no record says which resources that value refers to.
     MayHold,
     /// It exports a value that comes from the resource, so others can begin to import it.
     Exports,
@@ -216,25 +216,33 @@ impl<'s> Search<'s> {
         let is_source = |stack: &StackRecord<'_>| {
             source.is_none_or(|source| source == stack.key.stack.as_str() || scan::is_redacted(source))
         };
-        let with_name = |(name, stacks): (&&'s ExportName, &Vec<&'s StackRecord<'s>>)| -> Vec<_> {
-            stacks.iter().map(|stack| (*name, *stack)).collect()
-        };
+        let mut sources = Vec::new();
 
         if scan::is_redacted(export) {
-            return self.exporters.iter().flat_map(with_name).filter(|(_, stack)| is_source(stack)).collect();
+            for (&name, stacks) in &self.exporters {
+                for &stack in stacks {
+                    if is_source(stack) {
+                        sources.push((name, stack));
+                    }
+                }
+            }
+            return sources;
         }
+
         // The current owner of the name matches even if it has taken the name over from `source`. But while the name is
         // moving, both stacks have it, and only `source` matches.
-        let named: Vec<_> = self.exporters.get_key_value(export).into_iter().flat_map(with_name).collect();
+        let Some((&name, stacks)) = self.exporters.get_key_value(export) else { return sources };
         let source_still_exports =
-            named.iter().any(|(_, stack)| is_source(stack) && stack.record.exports.contains_key(export));
-        named
-            .into_iter()
-            .filter(|(_, stack)| is_source(stack) || stack.record.says_exports && !source_still_exports)
-            .collect()
+            stacks.iter().any(|stack| is_source(stack) && stack.record.exports.contains_key(export));
+        for &stack in stacks {
+            if is_source(stack) || stack.record.says_exports && !source_still_exports {
+                sources.push((name, stack));
+            }
+        }
+        sources
     }
 
-    /// Adds to `found` the removed resources that a stack holds through its imports.
+    /// Adds to `found` the deleted resources that a stack holds through its imports.
     fn find_through_imports(&self, stack: &StackRecord<'_>, found: &mut Dependents) {
         // If the record does not say which value was imported, it may be any that the export has had.
         let any_value = [Provenance::unknown(None)];
@@ -284,7 +292,7 @@ impl<'s> Search<'s> {
         let current = exporter.current(export);
         let earlier = exporter.earlier(export);
 
-        // The same value may come from other resources by now.
+        // The consumer may have the current value, which may come from other resources than when it was imported.
         if let Some(named) =
             current.filter(is_held).and_then(|value| self.deleted_in_current_value(exporter, export, value))
         {
@@ -305,6 +313,7 @@ impl<'s> Search<'s> {
             None => lacks_values,
         };
 
+        // Otherwise the consumer has an earlier value. It stays unknown unless the exporter has kept its provenance.
         for value in earlier.iter().filter(is_held) {
             if let Some(named) = self.deleted_in_value(exporter, export, value) {
                 return Some((How::ImportedEarlier, named));
@@ -315,12 +324,12 @@ impl<'s> Search<'s> {
         if !is_unknown || !self.is_downstream(exporter) {
             return None;
         }
-        // The value may name any of the removed resources. The refusal needs only one as an example.
+        // The value may refer to any of the deleted resources. The refusal needs only one as an example.
         let example = self.deleted.logical_ids().next()?;
         Some((How::MayHold, (example.to_owned(), Vec::new())))
     }
 
-    /// Returns the removed resources that the current exports of a stack name.
+    /// Returns the deleted resources that the current exports of a stack refer to.
     fn find_through_exports(&self, stack: &StackRecord<'_>) -> Vec<DependentStack> {
         let mut dependents = Vec::new();
         if stack.key.region != self.producer.region || !stack.record.says_exports {
@@ -341,12 +350,12 @@ impl<'s> Search<'s> {
         self.downstream.contains(&lock_of(stack.key))
     }
 
-    /// Returns a removed resource from which a value comes according to its provenance.
+    /// Returns a deleted resource from which a value comes according to its provenance.
     fn deleted_in_provenance(&self, provenance: &Provenance) -> Option<HeldResource> {
         self.deleted.among(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
     }
 
-    /// Returns a removed resource that a value of an export names.
+    /// Returns a deleted resource that a value of an export refers to.
     fn deleted_in_value(
         &self,
         exporter: &StackRecord<'_>,

@@ -33,6 +33,7 @@ pub fn object_key(prefix: &str, region: &Region) -> String {
     ExportValues => #[serde(default, skip_serializing_if = "IndexMap::is_empty")],
     Vec => #[serde(default, skip_serializing_if = "Vec::is_empty")],
 )]
+/// The extract of a state record: what the stack exports and imports. Empty fields are not stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordReferences {
@@ -52,11 +53,11 @@ pub struct RecordReferences {
     pub held: Vec<ExportName>,
     /// The record's notes about the secrets in these values, by the name of the export.
     pub texts: ExportValues,
-    /// The exports that a run has begun to take away, in the order of the record.
+    /// The exports that a run has begun to remove, in the order of the record. They can no longer be imported.
     pub withdrawing: Vec<ExportName>,
     /// The names that a run is about to export.
     pub claims: Vec<ExportName>,
-    /// The exports of which consumers may still have an earlier value.
+    /// The exports whose earlier values some consumers may still use.
     pub superseded: Vec<ExportName>,
     /// The values of `withdrawing`.
     pub withdrawn: ExportValues,
@@ -210,7 +211,8 @@ impl References {
         serialize_document(region, now, stacks.collect())
     }
 
-    /// Removes the extract of a stack and returns it, if it was taken from the record with this `ETag`.
+    /// Removes the cached extract of a stack. Returns it only if it is current: if it was taken from the record with
+    /// this `ETag`.
     pub fn take(&mut self, stack: &StackName, etag: &str) -> Option<RecordReferences> {
         self.entries.remove(stack).filter(|(known, _)| known == etag).map(|(_, extract)| extract)
     }

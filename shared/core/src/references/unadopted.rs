@@ -136,7 +136,7 @@ fn prefix_of_outputs(logical_id: &str) -> String {
     format!("{OUTPUTS}{}", digest(&json!(logical_id)))
 }
 
-/// Whether a resource of a template is a remaining one, or belongs to one.
+/// Whether a resource of a template is unadopted, or is a helper of an unadopted resource.
 pub(super) fn is_unadopted(resource: &Value) -> bool {
     resource["Metadata"][MARK].is_object()
 }
@@ -210,7 +210,8 @@ impl UnadoptedResources {
         self.resources.contains_key(logical_id)
     }
 
-    /// Corrects a record that says that a resource remains in the stack `name`, although that stack no longer has it.
+    /// Corrects the entries of a record that locate a resource in the stack `name`, although that stack no longer has
+    /// it.
     pub fn correct(&self, name: &str, record: &mut Record) {
         let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
         let lost =
@@ -266,8 +267,9 @@ impl UnadoptedResources {
         self.resources.get(logical_id).and_then(macro_of).is_some()
     }
 
-    /// Does the same as [`Self::add_to`] for an import. An import must leave the other resources as they are, but each run of a
-    /// macro changes what it makes. So these resources are copied from the `processed` template of the stack, and no macro runs.
+    /// Like [`Self::add_to`], for the template of a resource import. An import must not change the other resources, but
+    /// each run of a macro changes the resources that it generates. So those are copied from the stack's `processed`
+    /// template, and no macro runs.
     pub fn add_to_import(&self, template: Value, processed: &Value) -> Value {
         let mut template = self.add_to(template);
         if !self.has_macros() {
@@ -290,7 +292,8 @@ impl UnadoptedResources {
         template
     }
 
-    /// Replaces a resource by the content of the template that its single-resource stack would have. `call` names the update.
+    /// Adds or replaces a resource, given the template that its single-resource stack would have. `call` identifies the
+    /// update, for [`Self::is_written_by`].
     pub fn insert(&mut self, logical_id: &str, template: &Value, call: &str) {
         self.remove(logical_id);
         for (name, resource) in template["Resources"].as_object().into_iter().flatten() {
@@ -302,7 +305,8 @@ impl UnadoptedResources {
             if name == logical_id {
                 resource["DeletionPolicy"] = json!("Retain");
             }
-            // If a handler makes a new resource although the plan has not foreseen it, others may still use the old one.
+            // If a custom resource is replaced although the plan has not foreseen it, other resources may still use the
+            // old one.
             if schema::is_custom(resource["Type"].as_str().unwrap_or_default()) {
                 resource["UpdateReplacePolicy"] = json!("Retain");
             }

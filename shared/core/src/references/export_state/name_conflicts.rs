@@ -12,6 +12,21 @@ use crate::next_command::NextCommand;
 use crate::references::abridged;
 use crate::references::extract::RecordReferences;
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct TakenName<'r> {
+    name: ExportName,
+    owner: &'r RecordKey,
+    /// Whether the owner has claimed the name, and does not export it yet.
+    is_only_claimed: bool,
+}
+
+impl TakenName<'_> {
+    fn describe(&self) -> String {
+        let verb = if self.is_only_claimed { "claimed" } else { "exported" };
+        format!("`{}` is {verb} by {}", self.name, self.owner)
+    }
+}
+
 /// Checks that no stack other than `own` owns one of the `names`. A stack owns the names that it exports or claims. It
 /// also owns a name that it has begun to remove, because that removal may still be undone. `dropped` are the names that
 /// other stacks give up in this run, which `own` may take.
@@ -24,8 +39,7 @@ pub fn conflicts<'r>(
     dropped: &DroppedExports,
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
-    // Each entry has a name, its owner, and whether the owner has only claimed the name so far.
-    let mut taken: Vec<(ExportName, &RecordKey, bool)> = Vec::new();
+    let mut taken: Vec<TakenName<'_>> = Vec::new();
     // The stacks for the rollback command in the hint. It also needs a stack that would drop its export in this run.
     let mut exporters = BTreeSet::new();
     for (key, record) in records {
@@ -33,19 +47,19 @@ pub fn conflicts<'r>(
             continue;
         }
         for name in names.iter().filter(|name| record.owns(name)) {
-            let claimed = !record.exports.contains_key(name) && record.claims.contains(name);
-            if !claimed {
+            let is_only_claimed = !record.exports.contains_key(name) && record.claims.contains(name);
+            if !is_only_claimed {
                 exporters.insert(key);
             }
             if !dropped.contains(&(key.clone(), name.clone())) {
-                taken.push((name.clone(), key, claimed));
+                taken.push(TakenName { name: name.clone(), owner: key, is_only_claimed });
             }
         }
     }
 
     taken.sort();
-    let Some((_, owner, claimed)) = taken.first() else { return Ok(()) };
-    let hint = if *claimed {
+    let Some(TakenName { owner, is_only_claimed, .. }) = taken.first() else { return Ok(()) };
+    let hint = if *is_only_claimed {
         format!(
             "a deploy of `{}` has started, and is about to export that name; rename one of the two exports",
             owner.stack
@@ -59,15 +73,11 @@ pub fn conflicts<'r>(
         )
     };
 
-    let describe = |(name, key, claimed): &(ExportName, &RecordKey, bool)| {
-        format!("`{name}` is {} by {key}", if *claimed { "claimed" } else { "exported" })
-    };
-
-    let list = abridged(&taken.iter().map(describe).collect::<Vec<_>>(), 20, "; ");
+    let list = abridged(&taken.iter().map(TakenName::describe).collect::<Vec<_>>(), 20, "; ");
     let message = format!("{own} cannot export a name that another stack in the region uses: {list}");
     Err(Error::new(Code::ExportNameTakenError, message)
         .hint(hint)
-        .detail("names", taken.iter().map(|(name, ..)| name.as_str()).collect::<Vec<_>>())
+        .detail("names", taken.iter().map(|taken| taken.name.as_str()).collect::<Vec<_>>())
         .detail("owner", owner.stack.as_str())
         .detail("region", owner.region.as_str()))
 }
