@@ -337,19 +337,25 @@ impl Checker {
 
     /// Returns the stacks that a run may change: those that it names, and those that may follow.
     fn members(&self, run: &Run) -> BTreeSet<StackName> {
-        let mut members: BTreeSet<_> = run.intent.stacks.union(&run.intent.former).copied().collect();
-        for stack in STACKS.into_iter().filter(|name| run.intent.follows() && self.can_follow(*name)) {
-            let has = |member: &StackName, name: &String| {
-                self.view.stack(*member).exports.contains_key(name)
-                    || self.traces(*member).any(|traced| traced.exports.contains_key(name))
-            };
-            let imports =
-                self.known(stack).imports.keys().any(|name| members.iter().any(|member| has(member, name)));
-            if imports || !self.producers(stack).is_disjoint(&members) {
+        let mut members = &run.intent.stacks | &run.intent.former;
+        if !run.intent.follows() {
+            return members;
+        }
+
+        for stack in STACKS.into_iter().filter(|name| self.can_follow(*name)) {
+            let mut imports = self.known(stack).imports.keys();
+            let imports_from_member =
+                imports.any(|export| members.iter().any(|member| self.may_export(*member, export)));
+            if imports_from_member || !self.producers(stack).is_disjoint(&members) {
                 members.insert(stack);
             }
         }
         members
+    }
+
+    fn may_export(&self, stack: StackName, export: &str) -> bool {
+        self.view.stack(stack).exports.contains_key(export)
+            || self.traces(stack).any(|traced| traced.exports.contains_key(export))
     }
 
     /// Checks the runs of a step. Returns the reason for which the first has failed, if nothing has disturbed it.

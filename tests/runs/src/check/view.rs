@@ -111,22 +111,7 @@ impl Seen {
         self.withdrawn.extend(fields("withdrawing").map(|(name, _)| name.clone()));
         self.retired.extend(fields("retired").map(|(name, _)| name.clone()));
 
-        let stack_of = |place: &Value| text(place, "stack").chars().next();
-        for row in record["pendingDeletes"].as_array().into_iter().flatten() {
-            let to = &row["metadata"]["cdkd"]["departure"]["to"];
-            let Some(stack) = stack_of(to) else {
-                self.pending
-                    .insert(text(row, "physicalId").to_owned(), format!("{path}{}", text(row, "logicalId")));
-                continue;
-            };
-            self.partners.insert(stack);
-            self.departures.push(Departure {
-                id: text(row, "physicalId").to_owned(),
-                from: format!("{path}{}", text(row, "logicalId")),
-                to: (stack, text(to, "logicalId").to_owned()),
-            });
-        }
-
+        self.add_pending_deletes(path, record);
         let sources =
             fields("resources").filter_map(|(_, row)| stack_of(&row["metadata"]["cdkd"]["arrival"]["from"]));
         self.partners.extend(sources);
@@ -136,6 +121,22 @@ impl Seen {
         self.is_protected |= record["deploy"]["terminationProtection"] == true;
         self.is_being_destroyed |= record["destroying"] == true;
         self.rows.push_str(&text);
+    }
+
+    /// Reads the resources that wait for their deletes. A record also lists those there that are moving to another stack.
+    fn add_pending_deletes(&mut self, path: &str, record: &Value) {
+        for row in record["pendingDeletes"].as_array().into_iter().flatten() {
+            let id = text(row, "physicalId").to_owned();
+            let from = format!("{path}{}", text(row, "logicalId"));
+            let to = &row["metadata"]["cdkd"]["departure"]["to"];
+
+            if let Some(stack) = stack_of(to) {
+                self.partners.insert(stack);
+                self.departures.push(Departure { id, from, to: (stack, text(to, "logicalId").to_owned()) });
+            } else {
+                self.pending.insert(id, from);
+            }
+        }
     }
 }
 
@@ -218,6 +219,11 @@ impl View {
         let own = self.cloudformation.exports().filter(|(_, exporter, _)| exporter.parse() == Ok(stack));
         own.map(|(name, _, value)| (name, value)).collect()
     }
+}
+
+/// Returns the root stack at one end of a move.
+fn stack_of(location: &Value) -> Option<StackName> {
+    text(location, "stack").chars().next()
 }
 
 fn read_stack(account: &Account, name: &str) -> Seen {

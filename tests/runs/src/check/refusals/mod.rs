@@ -604,48 +604,49 @@ impl<'a> PlannedStacks<'a> {
 
     /// Whether a stack of the run imports an export that will not be available to it.
     fn lacks_import(&self) -> bool {
-        let before = self.scene.before;
-        let intent = &self.run.intent;
-        let followers = self.planned.keys().filter(|name| self.follows_instead_of_leaving(**name));
-        let of_followers = followers.flat_map(|name| {
-            let imports = self.scene.checker.published(*name).map(Stack::imports).unwrap_or_default();
-            imports.into_iter().map(|import| (*name, import))
-        });
-        self.imports().chain(of_followers).any(|(name, import)| {
-            let dropped = if self.exporter(import).is_none() { before.export(import) } else { None };
-            let Some((from, _)) = dropped else {
-                // A deploy that fails between the writes of two records may lose an export that moves from one to the other.
-                // Only the deploy of its app publishes that again.
-                let has_lost_it = |from: StackName| {
-                    before.export(import).is_none()
-                        && !intent.stacks.contains(&from)
-                        && !self.scene.checker.is_settled(from)
-                };
-                return self.exporter(import).is_none_or(has_lost_it);
-            };
-            let seen = before.stack(from);
-            let has_it = self
-                .scene
-                .checker
-                .published(name)
-                .is_some_and(|published| published.imports().contains(import));
-            let has_it = has_it && self.scene.checker.known(name).forgotten.is_empty();
-            let is_retired = seen.retired.contains(import);
-            let stays = (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && has_it;
-            match self.planned.get(&from) {
-                Some(stack) => {
-                    !stays
-                        || !seen.has_record && !intent.options.cfn_fallback
-                        || stack.resources.is_empty()
-                        || seen.withdrawn.contains(import)
-                }
-                None => {
-                    is_retired && !has_it
-                        || seen.withdrawn.contains(import)
-                        || !seen.has_record && !intent.options.cfn_fallback
-                }
+        if self.imports().any(|(name, import)| self.is_unavailable(name, import)) {
+            return true;
+        }
+
+        for name in self.planned.keys().copied() {
+            if self.follows_instead_of_leaving(name)
+                && let Some(published) = self.scene.checker.published(name)
+                && published.imports().into_iter().any(|import| self.is_unavailable(name, import))
+            {
+                return true;
             }
-        })
+        }
+        false
+    }
+
+    /// Whether `consumer` will not be able to import an export.
+    fn is_unavailable(&self, consumer: StackName, export: &str) -> bool {
+        let checker = self.scene.checker;
+        let intent = &self.run.intent;
+        let current = self.scene.before.export(export);
+
+        if let Some(exporter) = self.exporter(export) {
+            // A deploy that fails between the writes of two records may lose an export that moves from one to the other.
+            // Only the deploy of its app publishes that export again.
+            return current.is_none() && !intent.stacks.contains(&exporter) && !checker.is_settled(exporter);
+        }
+        let Some((exporter, _)) = current else { return true };
+
+        let seen = self.seen(exporter);
+        if seen.withdrawn.contains(export) || !seen.has_record && !intent.options.cfn_fallback {
+            return true;
+        }
+
+        // A retired export is available only to the stacks that import it already.
+        let imports_already =
+            checker.published(consumer).is_some_and(|stack| stack.imports().contains(export))
+                && checker.known(consumer).forgotten.is_empty();
+        let is_retired = seen.retired.contains(export);
+        let Some(planned) = self.planned.get(&exporter) else { return is_retired && !imports_already };
+
+        let stays =
+            (is_retired || intent.options.on_export_removal == OnExportRemoval::Retire) && imports_already;
+        !stays || planned.resources.is_empty()
     }
 
     /// Whether a stack of the run is to get an export name that another stack keeps.
