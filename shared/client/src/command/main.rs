@@ -93,11 +93,11 @@ enum Command {
     /// Removes a stale lock left by a tool that crashed
     Unlock(inspect::stacks::OfStack),
     /// Detects changes made outside of cdkd, or reverts them
-    Drift(maintain::upkeep::Drift),
+    Drift(maintain::drift::Drift),
     /// Finds plaintext secrets in the stored state, and removes them
-    Scrub(maintain::upkeep::Scrub),
+    Scrub(maintain::scrub::Scrub),
     /// Deletes assets that are no longer used
-    Gc(maintain::upkeep::CollectGarbage),
+    Gc(maintain::gc::CollectGarbage),
     /// Installs cdkd in the account, or upgrades it
     #[command(alias = "upgrade")]
     Install(set_up::installation::Install),
@@ -132,12 +132,12 @@ impl Command {
             Self::Destroy(deploy::destroy::Destroy { stacks, all: true, .. })
             | Self::Adopt(migrate::adopt::Adopt { stacks, .. }) => Names::OfApp(stacks),
             Self::Destroy(deploy::destroy::Destroy { stacks, .. })
-            | Self::Drift(maintain::upkeep::Drift { stacks, .. })
+            | Self::Drift(maintain::drift::Drift { stacks, .. })
             | Self::Release(migrate::release::Release { stacks, .. }) => Names::Deployed(stacks),
             Self::Rollback(deploy::rollback::Rollback { stacks, .. })
             | Self::History(inspect::history::History { stacks, .. })
             | Self::Status(inspect::status::Status { stacks })
-            | Self::Scrub(maintain::upkeep::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
+            | Self::Scrub(maintain::scrub::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
             Self::Outputs(inspect::outputs::Outputs { stack, .. })
             | Self::Resources(inspect::resources::Resources { name: stack, .. })
             | Self::Uses(inspect::stacks::OfStack { stack })

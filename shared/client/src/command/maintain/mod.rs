@@ -2,5 +2,7 @@
 //!
 //! Commands that change the installation itself belong in `set_up`. Start with `restore`.
 
+pub(super) mod drift;
+pub(super) mod gc;
 pub(super) mod restore;
-pub(super) mod upkeep;
+pub(super) mod scrub;

@@ -1,17 +1,13 @@
-//! `drift`, `scrub` and `gc`.
+//! `drift`.
 
 use std::collections::BTreeMap;
 
 use cdkd_client::{Client, Machine, Result, Twin};
 use cdkd_core::drift::report::CheckedStack;
-use cdkd_core::garbage::CollectionSummary;
-use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
+use cdkd_core::input::execution::{StartDeploy, StartDrift};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::render::result::{OutputView, view};
-use cdkd_core::scrub::report::Report as ScrubReport;
-use cdkd_core::text::several;
 use clap::Args;
-use indicatif::DecimalBytes;
 use serde_json::{Value, json};
 
 use crate::account::connect;
@@ -19,64 +15,8 @@ use crate::config::Config;
 use crate::deploy::region_runs::NamedStacks;
 use crate::deployed::Deployed;
 use crate::migrate::adopt::{Confirmation, plan_and_run, run_confirmed};
-use crate::screen::terminal::{Terminal, table};
+use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
-
-#[derive(Args)]
-pub struct Scrub {
-    /// Scans only these stacks
-    pub stacks: Vec<String>,
-    /// Only reports secrets, and removes nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Fails if there is any secret in plain text
-    #[arg(long)]
-    fail: bool,
-}
-
-impl Scrub {
-    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
-        let client = connect(config, terminal).await?;
-        let deployed = Deployed { client: &client, config, terminal };
-        let NamedStacks { stacks, region } =
-            if self.dry_run { deployed.names_to_read().await? } else { deployed.names().await? };
-        let input = json!(StartScrub {
-            stacks,
-            region,
-            dry_run: self.dry_run,
-            fail: self.fail,
-            started_by: show::person(&client.caller).to_owned(),
-        });
-        if config.print {
-            print::start(config, terminal, &client, Machine::Scrub, &input);
-            return Ok(());
-        }
-        terminal.status("scanning the stored state of all stacks for secrets");
-        let execution = client.start(Machine::Scrub, &input).await?;
-        let response = client.follow(&execution).await?.output();
-        terminal.clear();
-
-        // A scrub that fails because of what it has found has a report too.
-        let found = response.as_ref().map_or_else(|error| error.details.get("answer"), Some);
-        if let Some(found) = found {
-            match brief_scrub_report(&client, found, config).await? {
-                Some(text) => terminal.print_prose(&text),
-                None => report(&client, Machine::Scrub, found, config, terminal).await?,
-            }
-        }
-        response.map(drop)
-    }
-}
-
-/// Returns `None` if another form is asked for, or if the report is that of a version with another form.
-async fn brief_scrub_report(client: &Client, response: &Value, config: &Config) -> Result<Option<String>> {
-    let Some(key) = view::<OutputView>(response).report.filter(|_| !config.json && !config.verbose) else {
-        return Ok(None);
-    };
-    let document = client.document(&key).await?.unwrap_or_default();
-    let document: Value = serde_json::from_slice(&document).unwrap_or_default();
-    Ok(ScrubReport::from_document(&document).map(|report| report.brief_text()))
-}
 
 /// Runs a search to its end, and returns its response. If the search fails because of what it has found, its report is printed.
 async fn search(
@@ -106,7 +46,7 @@ async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Resul
 }
 
 /// Prints the report of a search.
-async fn report(
+pub(super) async fn report(
     client: &Client,
     machine: Machine,
     response: &Value,
@@ -278,52 +218,6 @@ impl Drift {
                 },
             )?;
         }
-        Ok(())
-    }
-}
-
-#[derive(Args)]
-pub struct CollectGarbage {
-    /// Deletes only assets older than this, such as `30d` or `12h`
-    #[arg(long, value_name = "AGE", default_value = "30d")]
-    older_than: String,
-    /// Only reports unused assets, and changes nothing
-    #[arg(long)]
-    dry_run: bool,
-}
-
-impl CollectGarbage {
-    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
-        let client = connect(config, terminal).await?;
-        let region = config.region.as_deref().unwrap_or(client.region.as_str());
-        let payload = json!({ "region": region, "olderThan": self.older_than, "dryRun": self.dry_run });
-        if config.print {
-            print::invoke(config, terminal, "cdkd-collect-garbage", &payload);
-            return Ok(());
-        }
-        // An invocation that runs out of time is continued by the next one.
-        let response = loop {
-            terminal.status("looking for unused assets");
-            let response = client.invoke("cdkd-collect-garbage", &payload).await?;
-            if response["done"] != false {
-                break response;
-            }
-        };
-        terminal.clear();
-        if config.json {
-            terminal.print(&format!("{response:#}"));
-            return Ok(());
-        }
-        let CollectionSummary { message, counts } = view(&response);
-        terminal.print(&message);
-        let rows = counts.into_iter().map(|(reason, count)| {
-            vec![
-                show::status(&reason).to_owned(),
-                several(count.assets, "asset"),
-                DecimalBytes(count.bytes).to_string(),
-            ]
-        });
-        terminal.print(&table(&rows.collect::<Vec<_>>()));
         Ok(())
     }
 }
